@@ -95,33 +95,21 @@ static void gather_item(void *ctx, const struct await_item *item)
     gather_word(g, item->what);
 }
 
-/* Sends SYNOD `name` first items..., about what r waits for in this group. */
+/* Calls `name` with `first`, if there is one, and what r waits for in this group. NULL: nothing. */
 static struct request *ask(struct request *r, uint32_t group, const char *name, struct bytes first)
 {
-    struct node *n = r->node;
     struct gather g = {
-        .node = n, .group = group, .keys_only = !first.size, .first = r->blocked->first};
-    gather_word(&g, BYTES("SYNOD"));
-    gather_word(&g, bytes_str(strchr(name, '|') + 1));
-    if (first.size) gather_word(&g, first);
-    uint32_t head = (uint32_t)(g.v.size / sizeof(struct bytes));
+        .node = r->node, .group = group, .keys_only = !first.size, .first = r->blocked->first};
+    uint32_t head = first.size > 0;
+    if (head) gather_word(&g, first);
     await_items(r->command, &r->args, gather_item, &g);
-    struct cmd_args a = {(struct bytes *)(void *)g.v.data, (uint32_t)(g.v.size / sizeof first)};
-    struct request *q = NULL;
-    if (a.count > head) {
-        q = request_new(n);
-        request_take(q, command_named(name), &a, 2);
-        q->group = group;
-        q->keyed = true;
-        q->slot = slot_of(a.v[head]);
-        request_wait(q, n->group[group]);
-        group_retry(n->group[group]);
-    }
+    struct call c = {name, (struct bytes *)(void *)g.v.data, (uint32_t)(g.v.size / sizeof first)};
+    struct request *q = c.count > head ? call_slot(r->node, slot_of(c.arg[head]), &c) : NULL;
     buf_deinit(&g.v);
     return q;
 }
 
-static void word_came(void *ctx, struct bytes reply);
+static void word_came(void *ctx, struct outcome got);
 
 static void find_unknown(void *ctx, const struct await_item *item)
 {
@@ -341,35 +329,33 @@ static void end_scan(struct blocked *b)
     }
 }
 
-static void word_came(void *ctx, struct bytes reply)
+static void word_came(void *ctx, struct outcome got)
 {
     struct word *w = ctx;
     struct blocked *b = w->b;
-    int64_t size;
-    size_t line, ids;
+    struct outcome ids;
     w->r = NULL;
-    if (request_reply_number(reply, '*', &size, &ids) &&
-        request_reply_number(bytes_of(reply.data + ids, reply.size - ids), '$', &size, &line)) {
+    if (outcome_next(&got, &ids)) {
         if (w->epoch != b->r->node->leader_epoch) { /* perhaps other streams' by now */
             stop_waiting(b);
             ask_all(b);
             return;
         }
-        struct ids in = {b, w->group, reader_of(bytes_of(reply.data + ids + line, (size_t)size))};
+        struct ids in = {b, w->group, reader_of(ids.bytes)};
         await_items(b->r->command, &b->r->args, take_id, &in);
         ask_word(b, w);
         count(b);
-    } else if (!request_reply_number(reply, '$', &size, &line)) { /* the map has changed, mostly */
+    } else if (got.status != OUTCOME_DONE) { /* the map has changed, mostly */
         look_at(b, b->r->node->now + AGAIN_AFTER);
     } else if (b->scans) {
         w->said = true;
-        w->has = size >= 0;
-        if (w->has) buf_append(&w->key, reply.data + line, (size_t)size);
+        w->has = got.type == OUTCOME_STRING;
+        if (w->has) buf_append_bytes(&w->key, got.bytes);
         if (is_scanned(b)) end_scan(b);
     } else {
         b->told = true;
         b->teller = w->group;
-        go_on(b, bytes_of(reply.data + line, (size_t)size));
+        go_on(b, got.bytes);
     }
 }
 
@@ -409,26 +395,17 @@ static bool is_other(struct request *r)
 {
     const struct blocked *b = r->blocked;
     bool other =
-        b && b->told && may_narrow(r->command) && bytes_begins(buf_bytes(&r->reply), "-WRONGTYPE");
+        b && b->told && may_narrow(r->command) && request_outcome(r).status == OUTCOME_WRONGTYPE;
     if (!other) return false;
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
     return true;
 }
 
-static bool is_nil(struct bytes reply)
-{
-    return bytes_equal(reply, BYTES("*-1\r\n")) || bytes_equal(reply, BYTES("$-1\r\n")) ||
-           bytes_equal(reply, BYTES("_\r\n"));
-}
-
 /* Nothing was done, for reasons that pass: to its client it is as if nothing had been there. */
 static bool is_put_off(struct request *r)
 {
-    struct bytes reply = buf_bytes(&r->reply);
-    bool passes = bytes_begins(reply, "-TRYAGAIN") || bytes_begins(reply, "-CLUSTERDOWN") ||
-                  bytes_begins(reply, "-TXNABORT");
-    if (!passes) return false;
+    if (!outcome_passes(request_outcome(r))) return false;
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
     return true;
@@ -453,7 +430,8 @@ static void heed(struct blocked *b, bool nil)
     struct request *r = b->r;
     uint32_t keys = 0;
     await_items(r->command, &r->args, count_item, &keys);
-    if (b->told && !nil && (keys > 1 || r->reply.data[0] == '-')) pass(r, b->teller);
+    if (b->told && !nil && (keys > 1 || request_outcome(r).status != OUTCOME_DONE))
+        pass(r, b->teller);
     b->told = false;
 }
 
@@ -466,7 +444,7 @@ bool block_begins(struct request *r)
     if (b) widen(b);
     bool waits = !r->traced && !c->session && await_time(r->command, &r->args, &ms);
     if (!waits || (b && b->over)) return false;
-    if (bytes_begins(buf_bytes(&r->reply), "-UNKNOWN")) {
+    if (request_outcome(r).status == OUTCOME_UNKNOWN) {
         /* It may have taken something. Who waits for jobs often ends of an error, and comes again
          * after its connection was closed. */
         buf_clear(&r->reply);
@@ -476,7 +454,7 @@ bool block_begins(struct request *r)
     if (is_put_off(r)) {
         whole = false;
     } else {
-        bool nil = is_other(r) || is_nil(buf_bytes(&r->reply));
+        bool nil = is_other(r) || request_outcome(r).type == OUTCOME_NIL;
         if (b) heed(b, nil);
         if (!nil && !b) c->idles = false;
         if (!nil) return false;
@@ -514,11 +492,12 @@ static bool says_nil(struct node *n, const struct command *cmd, const struct cmd
     struct reply reply = {out, version};
     view_begin(&n->view, &nothing, 0, 0, 1, 0, SLOT_COUNT);
     cmd->fn(&n->view, a, &reply);
-    if (cmd->awaits == 'g' && await_news(a) && bytes_begins(buf_bytes(out), "-NOGROUP")) {
+    if (cmd->awaits == 'g' && await_news(a) &&
+        outcome_of(buf_bytes(out)).status == OUTCOME_NOGROUP) {
         buf_clear(out);
         reply_nil_array(&reply);
     }
-    return is_nil(buf_bytes(out));
+    return outcome_of(buf_bytes(out)).type == OUTCOME_NIL;
 }
 
 bool block_first(struct client *c, const struct command *cmd, const struct cmd_args *a)

@@ -82,7 +82,7 @@ static void fail(struct cutting *c, const char *text)
 
 /* ---- asking ---- */
 
-static void answered(void *ctx, struct bytes reply);
+static void answered(void *ctx, struct outcome got);
 
 static void send(struct cutting *c, uint32_t part, uint8_t what, const char *name,
                  const uint64_t *number, uint32_t numbers)
@@ -94,23 +94,19 @@ static void send(struct cutting *c, uint32_t part, uint8_t what, const char *nam
     for (uint32_t i = 0; i < numbers; i++) buf_u64(&text, number[i]);
     for (uint32_t i = 0; i < numbers; i++) arg[i] = bytes_of(text.data + (size_t)8 * i, 8);
     c->open++;
-    txn_ask_for(c->node, c->piece[part].group,
-                &(struct txn_question){.name = name,
-                                       .arg = arg,
-                                       .count = numbers,
-                                       .done = answered,
-                                       .ctx = a,
-                                       .within = ATTEMPT_MAX});
+    call_group(c->node, c->piece[part].group,
+               &(struct call){.name = name,
+                              .arg = arg,
+                              .count = numbers,
+                              .done = answered,
+                              .ctx = a,
+                              .within = ATTEMPT_MAX});
     buf_deinit(&text);
 }
 
-static void keep_why(struct cutting *c, struct bytes reply)
+static void keep_why(struct cutting *c, struct bytes text)
 {
-    if (c->why.size) return;
-    if (reply.size > 3)
-        buf_append(&c->why, reply.data + 1, reply.size - 3); /* "-text\r\n" */
-    else
-        buf_append_bytes(&c->why, BYTES("no answer"));
+    if (!c->why.size) buf_append_bytes(&c->why, text);
 }
 
 static bool take_frozen(struct cutting *c, uint32_t i, struct reader *r)
@@ -130,28 +126,27 @@ static bool take_resumed(struct piece *p, struct reader *r)
     return true;
 }
 
-static bool take(struct cutting *c, const struct ask *a, struct bytes reply)
+static bool take(struct cutting *c, const struct ask *a, struct outcome got)
 {
-    int64_t size;
-    size_t line;
-    if (!reply.size || reply.data[0] == '-') return false;
+    if (got.status != OUTCOME_DONE) return false;
     if (a->what == CUT_FX_SNAP) return true;
-    if (!request_reply_number(reply, '$', &size, &line) || size < 0) return false;
-    struct reader r = reader_of(bytes_of(reply.data + line, (size_t)size));
+    if (got.type != OUTCOME_STRING) return false;
+    struct reader r = reader_of(got.bytes);
     if (a->what == CUT_FX_FREEZE) return take_frozen(c, a->part, &r);
     return take_resumed(&c->piece[a->part], &r);
 }
 
 static void on_effect(void *ctx, const struct cut_effect *fx);
 
-static void answered(void *ctx, struct bytes reply)
+static void answered(void *ctx, struct outcome got)
 {
     struct ask *a = ctx;
     struct cutting *c = a->c;
     c->open--;
     if (!c->over && c->runs && a->cut == c->cut && a->what != CUT_FX_LET_GO) {
-        bool yes = take(c, a, reply);
-        if (!yes) keep_why(c, reply);
+        bool yes = take(c, a, got);
+        if (!yes)
+            keep_why(c, got.status == OUTCOME_DONE ? BYTES("an answer cannot be read") : got.bytes);
         cut_step(&c->machine, yes ? CUT_EV_YES : CUT_EV_NO, a->part, on_effect, c);
     }
     mem_free(a);
@@ -215,20 +210,20 @@ static void put_row(const struct cutting *c, struct buf *out)
     buf_deinit(&part), buf_deinit(&in);
 }
 
-static void recorded(void *ctx, struct bytes reply)
+static void recorded(void *ctx, struct outcome got)
 {
     struct cutting *c = ctx;
     struct buf text = {0};
     c->open--;
-    if (!c->over && reply.size && reply.data[0] == '+') {
+    if (!c->over && got.status == OUTCOME_DONE) {
         char name[CUT_NAME + 1];
         cut_name_put(name, c->cut);
         reply_bulk_str(&(struct reply){&c->r->reply, c->r->version}, name);
         finish(c);
     } else if (!c->over) {
-        bool unknown = !reply.size || memcmp(reply.data, "-UNKNOWN", 8) == 0;
+        bool unknown = got.status == OUTCOME_UNKNOWN;
         if (!unknown) cut_drop(c->node, c->cut);
-        if (reply.size > 3) buf_append(&text, reply.data + 1, reply.size - 3);
+        buf_append_bytes(&text, got.bytes);
         buf_u8(&text, 0);
         fail(c, unknown ? "UNKNOWN the keeper of snapshots was lost before the outcome was known; "
                           "SNAPSHOT LIST tells"
@@ -243,8 +238,8 @@ static void record(struct cutting *c)
     struct buf row = {0};
     put_row(c, &row);
     c->open++;
-    txn_ask(c->node, 0, "synod|snapshot", (struct bytes[]){BYTES("PUT"), buf_bytes(&row)}, 2,
-            recorded, c);
+    call_ask(c->node, 0, "synod|snapshot", (struct bytes[]){BYTES("PUT"), buf_bytes(&row)}, 2,
+             recorded, c);
     buf_deinit(&row);
 }
 
@@ -347,7 +342,7 @@ static void look(struct cutting *c)
     struct node *n = c->node;
     if (c->over) return;
     if (c->runs && n->now >= c->late_at) {
-        keep_why(c, BYTES("-its time was over\r\n"));
+        keep_why(c, BYTES("its time was over"));
         cut_step(&c->machine, CUT_EV_LATE, 0, on_effect, c);
     } else if (c->try_at && !c->runs && n->now >= c->try_at) {
         c->try_at = 0;
@@ -393,11 +388,6 @@ void cuts_free_all(struct node *n)
 
 /* ---- dropping ---- */
 
-static void dropped(void *ctx, struct bytes reply)
-{
-    (void)ctx, (void)reply;
-}
-
 void cut_drop(struct node *n, uint64_t cut)
 {
     struct buf text = {0};
@@ -406,12 +396,9 @@ void cut_drop(struct node *n, uint64_t cut)
     struct bytes arg[] = {bytes_of(text.data, 8), bytes_of(text.data + 8, 8)};
     for (uint32_t i = 0; i < n->group_count; i++) {
         if (n->group[i]->row.state != RING_GROUP_SERVING) continue;
-        txn_ask_for(n, i,
-                    &(struct txn_question){.name = "synod|letgo",
-                                           .arg = arg,
-                                           .count = 2,
-                                           .done = dropped,
-                                           .within = DROP_WITHIN});
+        call_group(
+            n, i,
+            &(struct call){.name = "synod|letgo", .arg = arg, .count = 2, .within = DROP_WITHIN});
     }
     buf_deinit(&text);
 }

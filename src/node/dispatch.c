@@ -269,11 +269,9 @@ void dispatch_again(struct request *r)
         txn_take_over(r);
         return;
     }
-    r->group = (uint32_t)k.group;
     r->keyed = true;
     r->slot = (uint16_t)k.slot;
-    request_wait(r, n->group[k.group]);
-    group_retry(n->group[k.group]);
+    request_start(r, (uint32_t)k.group);
 }
 
 /* A transaction's command whose keys are led elsewhere, where clients are to be told so. */

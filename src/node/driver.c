@@ -85,13 +85,12 @@ uint64_t driver_load(const struct node *n, uint32_t group)
 
 /* ---- asking, one thing at a time ---- */
 
-static void asked(void *ctx, struct bytes reply)
+static void asked(void *ctx, struct outcome got)
 {
     struct driver *d = ctx;
     d->asking = false;
-    if (reply.size && reply.data[0] == '-')
-        trace_line("driver: refused: %.*s", (int)(reply.size < 200 ? reply.size : 200),
-                   (const char *)reply.data);
+    if (got.status != OUTCOME_DONE)
+        trace_line("driver: refused: %.*s", (int)got.bytes.size, (const char *)got.bytes.data);
 }
 
 static void ask(struct driver *d, const char *what, const uint64_t *number, uint32_t count)

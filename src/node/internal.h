@@ -39,6 +39,7 @@
 #include "base/prng.h"
 #include "base/trace.h"
 #include "node/bulk.h"
+#include "node/call.h"
 #include "node/clock.h"
 #include "node/identity.h"
 #include "node/node.h"
@@ -350,8 +351,8 @@ struct request {
     uint16_t slot;
     uint16_t slot_hi; /* of a child: it concerns the slots [slot, slot_hi); else 0 */
     uint64_t began;
-    /* Of the node itself (ring.c): called with the reply (size 0: not done, or unknown). */
-    void (*done)(void *ctx, struct bytes reply);
+    /* Of the node itself (call.h). */
+    call_done *done;
     void *done_ctx;
 
     struct buf bytes, reply; /* last: a spare request keeps their memory */
@@ -782,8 +783,7 @@ void ring_on_ask(struct peer *p, struct bytes payload);
 void ring_on_rows(struct peer *p, struct bytes payload);
 void ring_put_rows(struct node *n, uint64_t above, struct buf *out);
 /* Sends a SYNOD MAP command (words after MAP) to the keeper; done is called once. */
-void ring_ask(struct node *n, const struct bytes *word, uint32_t count,
-              void (*done)(void *ctx, struct bytes reply), void *ctx);
+void ring_ask(struct node *n, const struct bytes *word, uint32_t count, call_done *done, void *ctx);
 bool ring_node_heard(struct node *n, uint16_t id);     /* lately */
 uint16_t ring_heir(const struct node *n, uint16_t id); /* who has its address now; 0: nobody */
 bool ring_is_cluster(const struct node *n);            /* of more nodes than this one */
@@ -836,8 +836,8 @@ void reconcile_dropped(struct group *g); /* the leadership ended */
 bool reconcile_lives(const struct group *g, uint16_t node);
 /* Sends SYNOD MAP what number... to the keeper, about this group. */
 void reconcile_ask(struct group *g, const char *what, const uint64_t *number, uint32_t count,
-                   void (*done)(void *ctx, struct bytes reply));
-void reconcile_told(void *ctx, struct bytes reply); /* that all of them end with */
+                   call_done *done);
+void reconcile_told(void *ctx, struct outcome got); /* that all of them end with */
 /* One step toward an entry that stands alone: writes wait until it is applied. */
 void reconcile_alone(struct group *g, void (*run)(void *ctx, struct view *v));
 bool merge_report(struct group *g);    /* any replica: tells the keeper of one that is done */
@@ -1063,26 +1063,9 @@ bool script_goes_abroad(struct node *n, const struct command *cmd, const struct 
 /* txn.c: a transaction over several groups, at its coordinator */
 /* Makes a request of a command whose keys are of several groups, or a transaction. */
 void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced);
-/* Asks a group's leader, wherever it is; done is called once. The name is a full one. */
-void txn_ask(struct node *n, uint32_t group, const char *name, const struct bytes *arg,
-             uint32_t count, void (*done)(void *ctx, struct bytes reply), void *ctx);
-/* The same with more to say. */
-struct txn_question {
-    const char *name;
-    const struct bytes *arg;
-    uint32_t count;
-    void (*done)(void *ctx, struct bytes reply);
-    void *ctx;
-    struct buf *report; /* what the leader's trace says, before done is called; NULL: not traced */
-    uint64_t *upto;     /* as struct hold's, before done is called; or NULL */
-    uint64_t within;    /* ns; 0: as long as any request may take */
-};
-void txn_ask_for(struct node *n, uint32_t group, const struct txn_question *q);
 /* Runs a command of this node's own as a transaction over the groups of its keys, and of its row
- * (txn_row); it has one at least. `a` is copied. done is called once, not before this returns,
- * with the reply; empty: the node stops. */
-void txn_run(struct node *n, const char *name, const struct cmd_args *a,
-             void (*done)(void *ctx, struct bytes reply), void *ctx);
+ * (txn_row); it has one at least. done is not called before this returns. */
+void txn_run(struct node *n, const struct call *c);
 /* A client's request that was for one group becomes a transaction; nothing of it was done. */
 void txn_take_over(struct request *r);
 /* Those whose scripts wait end, and nothing of them is done. Returns how many. */

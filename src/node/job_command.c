@@ -27,7 +27,7 @@ enum call_what {
 static const char *const call_name[CALLS] = {"submit", "run",    "status", "list", "history",
                                              "cancel", "result", "log",    "wait", "forget"};
 
-struct call {
+struct inquiry {
     struct list link; /* jobs->calls */
     struct node *node;
     struct request *r;
@@ -54,7 +54,7 @@ static const char *const phase_name[] = {
 
 /* ---- life ---- */
 
-static void call_free(struct call *c)
+static void inquiry_free(struct inquiry *c)
 {
     jobs_forget(c->node, c);
     if (c->gather) gather_cancel(c->gather);
@@ -65,37 +65,37 @@ static void call_free(struct call *c)
 
 void job_calls_free(struct node *n)
 {
-    while (!list_empty(&n->jobs->calls)) call_free(LIST_OF(n->jobs->calls.next, struct call, link));
+    while (!list_empty(&n->jobs->calls))
+        inquiry_free(LIST_OF(n->jobs->calls.next, struct inquiry, link));
 }
 
 /* Its request has its reply. What RUN made goes. */
-static void finish(struct call *c)
+static void finish(struct inquiry *c)
 {
     struct request *r = c->r;
     if (c->what == CALL_RUN && c->id)
-        jobs_ask_numbers(c->node, "synod|job", "FORGET", &c->id, 1, (struct bytes){0}, jobs_nobody,
-                         NULL);
-    call_free(c);
+        jobs_ask_numbers(c->node, "synod|job", "FORGET", &c->id, 1, (struct bytes){0}, NULL, NULL);
+    inquiry_free(c);
     r->children = 0;
     request_done(r);
 }
 
-static struct reply reply_of(struct call *c)
+static struct reply reply_of(struct inquiry *c)
 {
     return (struct reply){&c->r->reply, c->r->version};
 }
 
-static void refuse(struct call *c, const char *text)
+static void refuse(struct inquiry *c, const char *text)
 {
     struct reply out = reply_of(c);
     reply_error(&out, text);
     finish(c);
 }
 
-static void pass_on(struct call *c, struct bytes reply)
+static void pass_on(struct inquiry *c, struct outcome got)
 {
-    if (reply.size && reply.data[0] == '-')
-        buf_append_bytes(&c->r->reply, reply);
+    if (got.status != OUTCOME_DONE)
+        reply_error_bytes(&(struct reply){&c->r->reply, c->r->version}, got.bytes);
     else
         reply_error(&(struct reply){&c->r->reply, c->r->version}, TEXT_UNKNOWN);
     finish(c);
@@ -160,7 +160,7 @@ static size_t put_pairs(struct bytes pairs, struct reply *out)
 
 static void gathered(void *ctx, struct bytes pairs, const char *error)
 {
-    struct call *c = ctx;
+    struct inquiry *c = ctx;
     struct reply out = reply_of(c);
     struct buf rows = {0}, notes = {0};
     struct reply to = {&rows, out.version}, aside = {&notes, out.version};
@@ -180,7 +180,7 @@ static void gathered(void *ctx, struct bytes pairs, const char *error)
     finish(c);
 }
 
-static void gather(struct call *c, struct bytes record, const struct job_record_head *h)
+static void gather(struct inquiry *c, struct bytes record, const struct job_record_head *h)
 {
     struct job_task *task = mem_zalloc(JOB_TASKS_MAX * sizeof *task);
     struct gather_winner *w = mem_zalloc(h->reduces * sizeof *w);
@@ -197,7 +197,7 @@ static void gather(struct call *c, struct bytes record, const struct job_record_
     mem_free(task), mem_free(w);
 }
 
-static void take_result(struct call *c, const struct job_rows *rows, const struct job_spec *spec,
+static void take_result(struct inquiry *c, const struct job_rows *rows, const struct job_spec *spec,
                         const struct job_record_head *h)
 {
     struct reply out = reply_of(c);
@@ -271,22 +271,22 @@ static void put_log(struct reply *out, struct bytes log)
 
 /* ---- what became of a question ---- */
 
-static void said_ok(void *ctx, struct bytes reply)
+static void said_ok(void *ctx, struct outcome got)
 {
-    struct call *c = ctx;
+    struct inquiry *c = ctx;
     struct reply out = reply_of(c);
-    if (jobs_said(reply, 0)) {
+    if (outcome_is(got, 0)) {
         refuse(c, c->what == CALL_FORGET ? "JOBRUNS the job has not ended: JOB CANCEL it first"
                                          : "ERR the job has ended");
-    } else if (jobs_said(reply, 1)) {
+    } else if (outcome_is(got, 1)) {
         reply_ok(&out);
         finish(c);
     } else {
-        pass_on(c, reply);
+        pass_on(c, got);
     }
 }
 
-static void again_later(struct call *c)
+static void again_later(struct inquiry *c)
 {
     c->polls = true;
     uint64_t after = (c->node->now - c->began) / 16;
@@ -295,7 +295,7 @@ static void again_later(struct call *c)
     c->poll_at = c->node->now + after;
 }
 
-static void take_wait(struct call *c, const struct job_rows *rows, const struct job_spec *spec,
+static void take_wait(struct inquiry *c, const struct job_rows *rows, const struct job_spec *spec,
                       const struct job_record_head *h)
 {
     struct reply out = reply_of(c);
@@ -312,7 +312,7 @@ static void take_wait(struct call *c, const struct job_rows *rows, const struct 
     }
 }
 
-static void take_rows(struct call *c, const struct job_rows *rows)
+static void take_rows(struct inquiry *c, const struct job_rows *rows)
 {
     struct reply out = reply_of(c);
     struct job_record_head h;
@@ -338,42 +338,39 @@ static void take_rows(struct call *c, const struct job_rows *rows)
     finish(c);
 }
 
-static void rows_came(void *ctx, struct bytes reply)
+static void rows_came(void *ctx, struct outcome got)
 {
-    struct call *c = ctx;
+    struct inquiry *c = ctx;
     struct job_rows rows;
-    struct bytes bulk;
-    bool nil, there = jobs_bulk(reply, &bulk, &nil);
+    bool there = got.type == OUTCOME_STRING;
     bool waits = c->what == CALL_RUN || c->what == CALL_WAIT;
-    if (there && job_rows_get(bulk, &rows))
+    if (there && job_rows_get(got.bytes, &rows))
         take_rows(c, &rows);
-    else if (nil)
+    else if (got.type == OUTCOME_NIL)
         refuse(c, "NOJOB there is no job of that name; JOB LIST and JOB HISTORY show which there "
                   "are");
     else if (waits && c->node->now < c->until)
         again_later(c); /* a leader is missing for a while */
     else
-        pass_on(c, reply);
+        pass_on(c, got);
 }
 
-static void ask_rows(struct call *c)
+static void ask_rows(struct inquiry *c)
 {
     c->polls = false;
     jobs_ask(c->node, "synod|job-read", (struct bytes[]){BYTES("GET"), buf_bytes(&c->name)}, 2,
              rows_came, c);
 }
 
-static void submitted(void *ctx, struct bytes reply)
+static void submitted(void *ctx, struct outcome got)
 {
-    struct call *c = ctx;
+    struct inquiry *c = ctx;
     struct reply out = reply_of(c);
-    struct bytes bulk;
-    bool nil;
     char text[17];
-    if (!jobs_bulk(reply, &bulk, &nil) || bulk.size != 8) {
-        pass_on(c, reply);
+    if (got.type != OUTCOME_STRING || got.bytes.size != 8) {
+        pass_on(c, got);
     } else if (c->what == CALL_SUBMIT) {
-        struct reader r = reader_of(bulk);
+        struct reader r = reader_of(got.bytes);
         (void)snprintf(text, sizeof text, "%016" PRIx64, reader_u64(&r));
         reply_bulk_str(&out, text);
         finish(c);
@@ -382,23 +379,20 @@ static void submitted(void *ctx, struct bytes reply)
     }
 }
 
-static void list_came(void *ctx, struct bytes reply)
+static void list_came(void *ctx, struct outcome got)
 {
-    struct call *c = ctx;
+    struct inquiry *c = ctx;
     struct reply out = reply_of(c);
     struct buf items = {0};
     struct reply to = {&items, out.version};
     struct job_summary s;
-    int64_t count, size;
-    size_t line, shown = 0;
-    if (!request_reply_number(reply, '*', &count, &line)) {
-        pass_on(c, reply);
+    size_t shown = 0;
+    if (got.type != OUTCOME_ARRAY) {
+        pass_on(c, got);
         return;
     }
-    struct bytes rest = bytes_of(reply.data + line, reply.size - line);
-    while (request_reply_number(rest, '$', &size, &line) && size >= 0) {
-        bool sound = job_summary_get(bytes_of(rest.data + line, (size_t)size), &s);
-        rest = bytes_of(rest.data + line + size + 2, rest.size - line - (size_t)size - 2);
+    for (struct outcome row; outcome_next(&got, &row);) {
+        bool sound = job_summary_get(row.bytes, &s);
         if (!sound || (s.phase >= JOB_DONE) != (c->what == CALL_HISTORY)) continue;
         shown++;
         reply_map(&to, 10);
@@ -423,21 +417,21 @@ void job_calls_slow(struct node *n)
 {
     struct list *next;
     for (struct list *l = n->jobs->calls.next; l != &n->jobs->calls; l = next) {
-        struct call *c = LIST_OF(l, struct call, link);
+        struct inquiry *c = LIST_OF(l, struct inquiry, link);
         next = l->next;
         if (c->polls && n->now >= c->poll_at) ask_rows(c);
     }
 }
 
-static struct call *call_new(struct client *client, const struct command *cmd,
-                             const struct cmd_args *a, enum call_what what)
+static struct inquiry *inquiry_new(struct client *client, const struct command *cmd,
+                                   const struct cmd_args *a, enum call_what what)
 {
-    struct call *c = mem_zalloc(sizeof *c);
-    *c = (struct call){.node = client->node,
-                       .r = request_parent(client, cmd, a),
-                       .what = (uint8_t)what,
-                       .began = client->node->now,
-                       .until = UINT64_MAX};
+    struct inquiry *c = mem_zalloc(sizeof *c);
+    *c = (struct inquiry){.node = client->node,
+                          .r = request_parent(client, cmd, a),
+                          .what = (uint8_t)what,
+                          .began = client->node->now,
+                          .until = UINT64_MAX};
     c->r->children = 1; /* it has its own end */
     list_push(&c->node->jobs->calls, &c->link);
     return c;
@@ -462,7 +456,7 @@ static void submit(struct client *client, const struct command *cmd, const struc
         spec.name = bytes_str(drawn);
     }
     job_spec_encode(&spec, &encoded);
-    struct call *c = call_new(client, cmd, a, what);
+    struct inquiry *c = inquiry_new(client, cmd, a, what);
     buf_append_bytes(&c->name, spec.name);
     jobs_ask(c->node, "synod|job", (struct bytes[]){BYTES("NEW"), spec.name, buf_bytes(&encoded)},
              3, submitted, c);
@@ -493,7 +487,7 @@ void job_command(struct client *client, const struct command *cmd, const struct 
         return;
     }
     if (what == CALL_WAIT && !get_timeout(a, &ms, out)) return;
-    struct call *c = call_new(client, cmd, a, (enum call_what)what);
+    struct inquiry *c = inquiry_new(client, cmd, a, (enum call_what)what);
     if (what == CALL_LIST || what == CALL_HISTORY) {
         jobs_ask(c->node, "synod|job-read", &BYTES("LIST"), 1, list_came, c);
         return;

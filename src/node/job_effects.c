@@ -16,13 +16,6 @@ static void step_of(struct owned *o, enum job_event_type type)
     owned_step(o, (struct job_event){.type = (uint8_t)type});
 }
 
-/* The text of an error, without its first word's dash and the end of its line. */
-static struct bytes error_of(struct bytes reply)
-{
-    return reply.size > 3 && reply.data[0] == '-' ? bytes_of(reply.data + 1, reply.size - 3)
-                                                  : BYTES("group 0 does not answer");
-}
-
 /* ---- tasks ---- */
 
 static void put_inputs(const struct owned *o, struct buf *out)
@@ -68,7 +61,7 @@ static void kill_run(struct owned *o, const struct job_effect *fx)
     if (job_is_map(&o->machine, fx->task)) return;
     jobs_ask_numbers(o->node, "synod|job", "UNSTAGE",
                      (uint64_t[]){o->id, fx->task, fx->attempt.epoch, fx->attempt.number}, 4,
-                     (struct bytes){0}, jobs_nobody, NULL);
+                     (struct bytes){0}, NULL, NULL);
 }
 
 static void tell_all(struct owned *o, enum job_msg_type type)
@@ -87,7 +80,7 @@ void owned_fence(struct owned *o)
 
 void jobs_drop_cut(struct node *n, uint64_t cut)
 {
-    jobs_ask_numbers(n, "synod|snapshot", "DROP", &cut, 1, (struct bytes){0}, jobs_nobody, NULL);
+    jobs_ask_numbers(n, "synod|snapshot", "DROP", &cut, 1, (struct bytes){0}, NULL, NULL);
     cut_drop(n, cut);
 }
 
@@ -116,13 +109,11 @@ static void cut_ranged(struct owned *o, int32_t count)
                                            : BYTES("the snapshot's row could not be read"));
 }
 
-static void cut_made(void *ctx, struct bytes reply)
+static void cut_made(void *ctx, struct outcome got)
 {
     struct owned *o = ctx;
-    struct bytes name;
-    bool nil;
-    if (!jobs_bulk(reply, &name, &nil) || !cut_name_get(name, &o->cut))
-        cut_failed(o, error_of(reply));
+    if (got.type != OUTCOME_STRING || !cut_name_get(got.bytes, &o->cut))
+        cut_failed(o, got.bytes);
     else
         ranges_ask(o, o->cut, cut_ranged);
 }
@@ -138,12 +129,9 @@ static void make_cut(struct owned *o)
                   ttl_ms < CUT_TTL_MAX_MS ? ttl_ms : CUT_TTL_MAX_MS, o->id);
 }
 
-bool owned_forgotten(struct owned *o, struct bytes reply)
+bool owned_forgotten(struct owned *o, struct outcome got)
 {
-    struct bytes bulk;
-    bool nil;
-    (void)jobs_bulk(reply, &bulk, &nil);
-    if (!nil) return false;
+    if (got.type != OUTCOME_NIL) return false;
     tell_all(o, JOB_MSG_DROP);
     step_of(o, JOB_EV_DEPOSED);
     return true;
@@ -151,13 +139,13 @@ bool owned_forgotten(struct owned *o, struct bytes reply)
 
 /* ---- the record ---- */
 
-static void record_written(void *ctx, struct bytes reply)
+static void record_written(void *ctx, struct outcome got)
 {
     struct owned *o = ctx;
     struct job_event ev = {.type = JOB_EV_WRITE_LOST, .revision = o->machine.revision};
-    if (owned_forgotten(o, reply)) return;
-    if (jobs_said(reply, 1)) ev.type = JOB_EV_WRITTEN;
-    if (jobs_said(reply, 0)) ev.type = JOB_EV_DEPOSED;
+    if (owned_forgotten(o, got)) return;
+    if (outcome_is(got, 1)) ev.type = JOB_EV_WRITTEN;
+    if (outcome_is(got, 0)) ev.type = JOB_EV_DEPOSED;
     owned_step(o, ev);
 }
 
@@ -177,19 +165,18 @@ static void publish_failed(struct owned *o, struct bytes why, bool retry)
     owned_step(o, (struct job_event){.type = JOB_EV_PUBLISH_FAILED, .text = why, .retry = retry});
 }
 
-static void published(void *ctx, struct bytes reply)
+static void published(void *ctx, struct outcome got)
 {
     struct owned *o = ctx;
-    bool passing = bytes_begins(reply, "-TRYAGAIN") || bytes_begins(reply, "-CLUSTERDOWN") ||
-                   bytes_begins(reply, "-TXNABORT") || bytes_begins(reply, "-OOM");
-    if (jobs_said(reply, 1))
+    bool passing = outcome_passes(got) || got.status == OUTCOME_FULL;
+    if (outcome_is(got, 1))
         step_of(o, JOB_EV_PUBLISHED);
-    else if (jobs_said(reply, 0))
+    else if (outcome_is(got, 0))
         step_of(o, JOB_EV_DEPOSED);
-    else if (!reply.size || bytes_begins(reply, "-UNKNOWN"))
+    else if (got.status == OUTCOME_UNKNOWN)
         step_of(o, JOB_EV_PUBLISH_LOST);
     else
-        publish_failed(o, error_of(reply), passing);
+        publish_failed(o, got.bytes, passing);
 }
 
 struct publication {
@@ -229,8 +216,6 @@ static void send_publication(struct owned *o, struct bytes texts)
 {
     struct publication p = {0};
     struct reader r = reader_of(texts);
-    publication_add(&p, BYTES("SYNOD"));
-    publication_add(&p, BYTES("JOB-PUBLISH"));
     buf_u64(&p.numbers, o->id);
     buf_u64(&p.numbers, o->machine.epoch);
     buf_u64(&p.numbers, o->machine.revision);
@@ -277,13 +262,13 @@ static void publish(struct owned *o)
 
 /* ---- the end ---- */
 
-static void cleaned(void *ctx, struct bytes reply)
+static void cleaned(void *ctx, struct outcome got)
 {
     struct owned *o = ctx;
-    if (owned_forgotten(o, reply)) return;
-    if (jobs_said(reply, 0)) {
+    if (owned_forgotten(o, got)) return;
+    if (outcome_is(got, 0)) {
         step_of(o, JOB_EV_DEPOSED);
-    } else if (!jobs_said(reply, 1)) {
+    } else if (!outcome_is(got, 1)) {
         step_of(o, JOB_EV_DROP_FAILED);
     } else {
         if (o->machine.snapshot && !o->spec.snapshot) jobs_drop_cut(o->node, o->machine.snapshot);

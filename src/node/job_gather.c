@@ -9,22 +9,22 @@
 struct errand {
     struct list link; /* jobs->errands */
     struct node *node;
-    jobs_answer *done; /* NULL: nobody waits any more */
+    call_done *done; /* NULL: nobody waits any more */
     void *ctx;
 };
 
-static void answered(void *ctx, struct bytes reply)
+static void answered(void *ctx, struct outcome got)
 {
     struct errand *e = ctx;
-    jobs_answer *done = e->done;
+    call_done *done = e->done;
     void *to = e->ctx;
     bool dead = e->node->dead;
     list_remove(&e->link);
     mem_free(e);
-    if (done && !dead) done(to, reply);
+    if (done && !dead) done(to, got);
 }
 
-static struct errand *errand(struct node *n, jobs_answer *done, void *ctx)
+static struct errand *errand(struct node *n, call_done *done, void *ctx)
 {
     struct errand *e = mem_zalloc(sizeof *e);
     e->node = n;
@@ -35,15 +35,15 @@ static struct errand *errand(struct node *n, jobs_answer *done, void *ctx)
 }
 
 void jobs_ask(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
-              jobs_answer *done, void *ctx)
+              call_done *done, void *ctx)
 {
-    txn_ask(n, 0, name, arg, count, answered, errand(n, done, ctx));
+    call_ask(n, 0, name, arg, count, answered, errand(n, done, ctx));
 }
 
 #define NUMBERS_MAX 6
 
 void jobs_ask_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
-                      uint32_t numbers, struct bytes last, jobs_answer *done, void *ctx)
+                      uint32_t numbers, struct bytes last, call_done *done, void *ctx)
 {
     struct bytes arg[NUMBERS_MAX + 2] = {bytes_str(word)};
     struct buf text = {0};
@@ -55,21 +55,14 @@ void jobs_ask_numbers(struct node *n, const char *name, const char *word, const 
     buf_deinit(&text);
 }
 
-struct request *jobs_request(struct node *n, const char *name, jobs_answer *done, void *ctx)
+struct request *jobs_request(struct node *n, const char *name, call_done *done, void *ctx)
 {
-    struct request *r = request_new(n);
-    request_take(r, command_named(name), &(struct cmd_args){0}, 2);
-    r->group = UINT32_MAX;
-    r->state = REQUEST_RUNNING;
-    r->children = 1; /* it has its own end */
-    r->done = answered;
-    r->done_ctx = errand(n, done, ctx);
-    return r;
+    return call_own(n, &(struct call){name, .done = answered, .ctx = errand(n, done, ctx)});
 }
 
-void jobs_publish(struct node *n, const struct cmd_args *a, jobs_answer *done, void *ctx)
+void jobs_publish(struct node *n, const struct cmd_args *a, call_done *done, void *ctx)
 {
-    txn_run(n, "synod|job-publish", a, answered, errand(n, done, ctx));
+    txn_run(n, &(struct call){"synod|job-publish", a->v, a->count, answered, errand(n, done, ctx)});
 }
 
 void jobs_forget(struct node *n, const void *ctx)
@@ -80,33 +73,10 @@ void jobs_forget(struct node *n, const void *ctx)
     }
 }
 
-void jobs_nobody(void *ctx, struct bytes reply)
-{
-    (void)ctx, (void)reply;
-}
-
 void jobs_errands_free(struct node *n)
 {
     struct list *l;
     while ((l = list_pop(&n->jobs->errands))) mem_free(LIST_OF(l, struct errand, link));
-}
-
-bool jobs_said(struct bytes reply, int64_t what)
-{
-    int64_t number;
-    size_t line;
-    return request_reply_number(reply, ':', &number, &line) && number == what;
-}
-
-bool jobs_bulk(struct bytes reply, struct bytes *bulk, bool *nil)
-{
-    int64_t size;
-    size_t line;
-    *nil = false;
-    if (!request_reply_number(reply, '$', &size, &line)) return false;
-    *nil = size < 0;
-    *bulk = bytes_of(reply.data + line, *nil ? 0 : (size_t)size);
-    return !*nil;
 }
 
 /* ---- gathering ---- */
@@ -142,7 +112,7 @@ static void gather_end(struct gather *g, const char *error)
     buf_deinit(&pairs);
 }
 
-static void piece_came(void *ctx, struct bytes reply);
+static void piece_came(void *ctx, struct outcome got);
 
 static void gather_ask(struct gather *g)
 {
@@ -152,15 +122,13 @@ static void gather_ask(struct gather *g)
                      5, (struct bytes){0}, piece_came, g);
 }
 
-static void piece_came(void *ctx, struct bytes reply)
+static void piece_came(void *ctx, struct outcome got)
 {
     struct gather *g = ctx;
-    struct bytes piece;
-    bool nil;
-    if (jobs_bulk(reply, &piece, &nil)) {
-        buf_append_bytes(&g->pairs, piece);
+    if (got.type == OUTCOME_STRING) {
+        buf_append_bytes(&g->pairs, got.bytes);
         g->piece++;
-    } else if (nil) {
+    } else if (got.type == OUTCOME_NIL) {
         g->at++;
         g->piece = 0;
     } else {

@@ -26,24 +26,18 @@ struct jobs {                 /* node->jobs */
 
 /* ---- questions to group 0 ---- */
 
-/* done is called once, with the reply (empty: nobody knows), unless jobs_forget was called with
+/* done is called once, unless jobs_forget was called with
  * this ctx before; then never. Not from inside the call. */
-typedef void jobs_answer(void *ctx, struct bytes reply);
 void jobs_ask(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
-              jobs_answer *done, void *ctx);
+              call_done *done, void *ctx);
 /* The same with `word` and numbers, then `last` unless its data is NULL. */
 void jobs_ask_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
-                      uint32_t numbers, struct bytes last, jobs_answer *done, void *ctx);
+                      uint32_t numbers, struct bytes last, call_done *done, void *ctx);
 /* A request of this node's own, whose reply goes to done in the same way. */
-struct request *jobs_request(struct node *n, const char *name, jobs_answer *done, void *ctx);
-void jobs_publish(struct node *n, const struct cmd_args *a, jobs_answer *done, void *ctx);
+struct request *jobs_request(struct node *n, const char *name, call_done *done, void *ctx);
+void jobs_publish(struct node *n, const struct cmd_args *a, call_done *done, void *ctx);
 void jobs_forget(struct node *n, const void *ctx);
-void jobs_nobody(void *ctx, struct bytes reply); /* for answers that nobody waits for */
 void jobs_errands_free(struct node *n);
-
-/* Of a reply: ":1"; its bulk string (false: there is none; *nil says whether it said so). */
-bool jobs_said(struct bytes reply, int64_t what);
-bool jobs_bulk(struct bytes reply, struct bytes *bulk, bool *nil);
 
 /* ---- what winners staged ---- */
 
@@ -113,7 +107,7 @@ void owned_fence(struct owned *o);
 void jobs_drop_cut(struct node *n, uint64_t cut);
 /* Does the reply (nil) say that there is no such job any more? Somebody forgot it, or all: then
  * nodes drop it at once, and it is over; its snapshot goes as an orphan (job_owner.c). */
-bool owned_forgotten(struct owned *o, struct bytes reply);
+bool owned_forgotten(struct owned *o, struct outcome got);
 
 /* job_ranges.c: divides the snapshot into the job's map tasks. Asks for the snapshot's row, and
  * calls done with how many there are; or: */

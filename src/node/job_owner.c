@@ -107,11 +107,11 @@ static void log_phase(struct owned *o)
         owned_log(o, "%s", said[j->phase]);
 }
 
-static void told(void *ctx, struct bytes reply)
+static void told(void *ctx, struct outcome got)
 {
     struct owned *o = ctx;
     o->telling = false;
-    if (!o->over) (void)owned_forgotten(o, reply);
+    if (!o->over) (void)owned_forgotten(o, got);
 }
 
 static void news_of(const struct owned *o, struct job_news *news)
@@ -140,7 +140,7 @@ static void news_of(const struct owned *o, struct job_news *news)
     }
 }
 
-static void send_news(struct owned *o, struct bytes what, struct bytes text, jobs_answer *done,
+static void send_news(struct owned *o, struct bytes what, struct bytes text, call_done *done,
                       void *ctx)
 {
     struct buf numbers = {0};
@@ -164,7 +164,7 @@ static void tell(struct owned *o)
     news_of(o, &news);
     job_news_put(&text, &news);
     send_news(o, BYTES("p"), buf_bytes(&text), told, o);
-    if (o->log.size) send_news(o, BYTES("l"), buf_bytes(&o->log), jobs_nobody, NULL);
+    if (o->log.size) send_news(o, BYTES("l"), buf_bytes(&o->log), NULL, NULL);
     buf_deinit(&text);
     buf_clear(&o->log);
 }
@@ -289,13 +289,11 @@ static bool owned_take(struct owned *o, const struct job_owned *row)
     return !row->record.size || job_record_decode(&o->machine, row->record);
 }
 
-static void own_answered(void *ctx, struct bytes reply)
+static void own_answered(void *ctx, struct outcome got)
 {
     struct owned *o = ctx;
     struct job_owned row;
-    struct bytes bulk;
-    bool nil;
-    if (!jobs_bulk(reply, &bulk, &nil) || !job_owned_get(bulk, &row)) {
+    if (got.type != OUTCOME_STRING || !job_owned_get(got.bytes, &row)) {
         o->node->jobs->look = true; /* asked again */
         owned_free(o);
     } else if (!owned_take(o, &row)) {
@@ -336,29 +334,22 @@ static void live_job(struct node *n, struct bytes row)
     owned_step(o, (struct job_event){.type = JOB_EV_CANCEL});
 }
 
-static void live_came(void *ctx, struct bytes reply)
+static void live_came(void *ctx, struct outcome got)
 {
     struct node *n = ctx;
-    int64_t count, size;
-    size_t line;
     n->jobs->looking = false;
-    if (!owns(n) || !request_reply_number(reply, '*', &count, &line)) return;
-    struct bytes rest = bytes_of(reply.data + line, reply.size - line);
+    if (!owns(n) || got.type != OUTCOME_ARRAY) return;
     n->jobs->listed = true;
-    while (request_reply_number(rest, '$', &size, &line) && size >= 0) {
-        live_job(n, bytes_of(rest.data + line, (size_t)size));
-        rest = bytes_of(rest.data + line + size + 2, rest.size - line - (size_t)size - 2);
-    }
+    for (struct outcome row; outcome_next(&got, &row);) live_job(n, row.bytes);
 }
 
 /* Snapshots that owners made who did not live to write it down, or whose job was forgotten. */
-static void orphans_came(void *ctx, struct bytes reply)
+static void orphans_came(void *ctx, struct outcome got)
 {
     struct node *n = ctx;
-    struct bytes cuts;
-    bool nil;
-    if (!jobs_bulk(reply, &cuts, &nil)) return;
-    for (struct reader r = reader_of(cuts); reader_left(&r) >= 8;) jobs_drop_cut(n, reader_u64(&r));
+    if (got.type != OUTCOME_STRING) return;
+    for (struct reader r = reader_of(got.bytes); reader_left(&r) >= 8;)
+        jobs_drop_cut(n, reader_u64(&r));
 }
 
 static void look_for_orphans(struct node *n)

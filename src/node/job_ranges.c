@@ -30,17 +30,15 @@ static void divide(struct owned *o, const struct cut_snapshot *s)
     }
 }
 
-static void row_came(void *ctx, struct bytes reply)
+static void row_came(void *ctx, struct outcome got)
 {
     struct owned *o = ctx;
     struct cut_snapshot s;
-    struct bytes row;
-    bool nil;
-    if (jobs_bulk(reply, &row, &nil) && cut_snapshot_get(row, &s)) {
+    if (got.type == OUTCOME_STRING && cut_snapshot_get(got.bytes, &s)) {
         divide(o, &s);
         o->ranged(o, (int32_t)o->ranges);
     } else {
-        o->ranged(o, nil ? RANGES_GONE : RANGES_UNKNOWN);
+        o->ranged(o, got.type == OUTCOME_NIL ? RANGES_GONE : RANGES_UNKNOWN);
     }
 }
 

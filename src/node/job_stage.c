@@ -11,14 +11,12 @@ struct staging { /* one that is asked for; the attempt may be gone when the answ
     uint32_t task, number, piece;
 };
 
-static void answered(struct task_attempt *a, struct bytes reply)
+static void answered(struct task_attempt *a, struct outcome got)
 {
-    int64_t good;
-    size_t line;
     a->asking = false;
-    if (!request_reply_number(reply, ':', &good, &line)) {
+    if (got.type != OUTCOME_NUMBER) {
         a->retry_at = a->node->now + TASK_AGAIN;
-    } else if (!good) {
+    } else if (!got.number) {
         attempt_forget(a);
     } else {
         a->piece++;
@@ -29,13 +27,13 @@ static void answered(struct task_attempt *a, struct bytes reply)
     }
 }
 
-static void staged(void *ctx, struct bytes reply)
+static void staged(void *ctx, struct outcome got)
 {
     struct staging s = *(struct staging *)ctx;
     mem_free(ctx);
     if (s.node->dead) return;
     struct task_attempt *a = attempt_find(s.node, s.job, s.epoch, s.task, s.number);
-    if (a && a->state == TASK_STAGES && a->asking && a->piece == s.piece) answered(a, reply);
+    if (a && a->state == TASK_STAGES && a->asking && a->piece == s.piece) answered(a, got);
 }
 
 static struct bytes number(struct buf *out, uint64_t v)
@@ -63,10 +61,10 @@ void stage_next(struct task_attempt *a)
                            buf_bytes(&a->pairs)};
     a->asking = true;
     a->retry_at = UINT64_MAX;
-    txn_ask_for(a->node, 0,
-                &(struct txn_question){.name = "synod|job",
-                                       .arg = word,
-                                       .count = sizeof word / sizeof *word,
-                                       .done = staged,
-                                       .ctx = s});
+    call_group(a->node, 0,
+               &(struct call){.name = "synod|job",
+                              .arg = word,
+                              .count = sizeof word / sizeof *word,
+                              .done = staged,
+                              .ctx = s});
 }

@@ -196,25 +196,21 @@ struct asker {
     struct io_conn *conn; /* NULL: it hung up */
 };
 
-static void asker_answered(void *ctx, struct bytes reply)
+static void asker_answered(void *ctx, struct outcome got)
 {
     struct asker *a = ctx;
     struct node *n = a->node;
-    int64_t id = 0;
-    size_t line;
     char text[300];
-    if (a->conn && request_reply_number(reply, ':', &id, &line) && id > 0) {
+    if (a->conn && got.type == OUTCOME_NUMBER && got.number > 0) {
         struct buf rows = {0};
         ring_put_rows(n, 0, &rows);
-        wire_put_joined(io_conn_out(a->conn), &(struct wire_joined){.node = (uint16_t)id,
+        wire_put_joined(io_conn_out(a->conn), &(struct wire_joined){.node = (uint16_t)got.number,
                                                                     .cluster = n->identity.cluster,
                                                                     .rows = buf_bytes(&rows)});
         buf_deinit(&rows);
     } else if (a->conn) {
-        int size = reply.size > 3 && reply.data[0] == '-' ? (int)reply.size - 3 : 0;
-        snprintf(text, sizeof text, "%.*s", size, size ? (const char *)reply.data + 1 : "");
-        wire_put_text(io_conn_out(a->conn), WIRE_REFUSE,
-                      size ? text : "TRYAGAIN no answer from group 0");
+        snprintf(text, sizeof text, "%.*s", (int)got.bytes.size, (const char *)got.bytes.data);
+        wire_put_text(io_conn_out(a->conn), WIRE_REFUSE, text);
     }
     list_remove(&a->link);
     mem_free(a);

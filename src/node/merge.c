@@ -20,11 +20,11 @@ static void run_seal(void *ctx, struct view *v)
 }
 
 /* To SEALED and OPEN the keeper answers 1 where the group may open again. */
-static void seal_told(void *ctx, struct bytes reply)
+static void seal_told(void *ctx, struct outcome got)
 {
     struct group *g = ctx;
     g->asking = false;
-    g->reopen |= bytes_equal(reply, BYTES(":1\r\n")) && g->leading && g->era == g->asked_era;
+    g->reopen |= outcome_is(got, 1) && g->leading && g->era == g->asked_era;
 }
 
 static bool all_live(const struct group *g)

@@ -266,15 +266,9 @@ static void watch_part(struct request *parent, const struct cmd_args *a, uint32_
     part.v[0] = a->v[0], part.v[1] = a->v[1];
     for (uint32_t i = 2; i < a->count; i++)
         if (n->slot_group[slot_of(a->v[i])] == group) part.v[part.count++] = a->v[i];
-    struct request *r = request_new(n);
-    request_take(r, command_named("synod|watch"), &part, parent->version);
-    r->group = group;
-    r->parent = parent;
+    struct request *r = call_part(parent, command_named("synod|watch"), &part, group);
     r->keyed = true;
     r->slot = slot_of(part.v[2]);
-    parent->children++;
-    request_wait(r, n->group[group]);
-    group_retry(n->group[group]);
     mem_free(part.v);
 }
 
@@ -336,20 +330,9 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
 
 void multi_watched(struct request *r)
 {
-    int64_t count, size;
-    size_t line;
-    struct bytes rest = buf_bytes(&r->reply);
-    struct multi *m = multi_of(r->client);
-    if (!request_reply_number(rest, '*', &count, &line)) return; /* an error */
-    rest = bytes_of(rest.data + line, rest.size - line);
-    for (int64_t i = 0; i < count; i++) {
-        if (!request_reply_number(rest, '$', &size, &line) || size < 0 ||
-            line + (size_t)size + 2 > rest.size)
-            break;
-        buf_append(&m->watches, rest.data + line, (size_t)size);
-        line += (size_t)size + 2;
-        rest = bytes_of(rest.data + line, rest.size - line);
-    }
+    struct outcome got = request_outcome(r), watch;
+    if (got.status != OUTCOME_DONE) return;
+    while (outcome_next(&got, &watch)) buf_append_bytes(&multi_of(r->client)->watches, watch.bytes);
     buf_clear(&r->reply);
     reply_ok(&(struct reply){&r->reply, r->version});
 }

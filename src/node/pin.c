@@ -203,21 +203,18 @@ static bool is_part(const struct pin *p, const struct cut_snapshot *row)
 
 static void open_look(struct snapshot_stream *s);
 
-static void row_came(void *ctx, struct bytes reply)
+static void row_came(void *ctx, struct outcome got)
 {
     struct snapshot_stream *s = ctx;
     struct cut_snapshot row;
-    int64_t size;
-    size_t line;
     s->asking = false;
     if (s->ended) {
         stream_free(s);
         return;
     }
-    bool number = request_reply_number(reply, '$', &size, &line);
-    if (!number) {
+    if (got.status != OUTCOME_DONE) {
         open_failed(s, "TRYAGAIN the keeper of snapshots does not answer; send it again");
-    } else if (size < 0 || !cut_snapshot_get(bytes_of(reply.data + line, (size_t)size), &row) ||
+    } else if (got.type == OUTCOME_NIL || !cut_snapshot_get(got.bytes, &row) ||
                !is_part(s->pin, &row)) {
         open_failed(s, "NOSNAPSHOT there is no such snapshot (any more)");
     } else {
@@ -233,8 +230,8 @@ static void ask_row(struct snapshot_stream *s)
     struct buf cut = {0};
     buf_u64(&cut, s->pin->cut);
     s->asking = true;
-    txn_ask(s->node, 0, "synod|snapshot-read", (struct bytes[]){BYTES("GET"), buf_bytes(&cut)}, 2,
-            row_came, s);
+    call_ask(s->node, 0, "synod|snapshot-read", (struct bytes[]){BYTES("GET"), buf_bytes(&cut)}, 2,
+             row_came, s);
     buf_deinit(&cut);
 }
 

@@ -19,15 +19,15 @@
 
 /* ---- telling the keeper ---- */
 
-void reconcile_told(void *ctx, struct bytes reply)
+void reconcile_told(void *ctx, struct outcome got)
 {
     struct group *g = ctx;
-    (void)reply;
+    (void)got;
     g->asking = false;
 }
 
 void reconcile_ask(struct group *g, const char *what, const uint64_t *number, uint32_t count,
-                   void (*done)(void *ctx, struct bytes reply))
+                   call_done *done)
 {
     char text[2][24];
     struct bytes word[3] = {bytes_str(what)};

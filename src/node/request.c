@@ -208,7 +208,7 @@ static void wrap_traced(struct request *r)
 /* That this try was refused says nothing of the one before. */
 static void keep_doubt(struct request *r)
 {
-    if (!r->reply.size || r->reply.data[0] != '-') return;
+    if (request_outcome(r).status == OUTCOME_DONE) return;
     buf_clear(&r->reply);
     reply_error(&(struct reply){&r->reply, r->version}, TEXT_UNKNOWN);
     r->refused = false;
@@ -240,7 +240,7 @@ void request_done(struct request *r)
                                                 .reply = buf_bytes(&r->reply)});
         request_free(r);
     } else if (r->done) {
-        r->done(r->done_ctx, buf_bytes(&r->reply));
+        r->done(r->done_ctx, request_outcome(r));
         request_free(r);
     } else if (r->client) {
         if (r->watching) multi_watched(r);
@@ -565,13 +565,12 @@ void request_wait(struct request *r, struct group *g)
     group_busy(g);
 }
 
-/* The number at the start of a reply of that type, and the size of its first line. */
-bool request_reply_number(struct bytes reply, uint8_t type, int64_t *v, size_t *line)
+/* ... and is looked at in this turn. */
+void request_start(struct request *r, uint32_t group)
 {
-    const uint8_t *cr = reply.size ? memchr(reply.data, '\r', reply.size) : NULL;
-    if (!cr || reply.data[0] != type) return false;
-    *line = (size_t)(cr - reply.data) + 2;
-    return bytes_to_i64(bytes_of(reply.data + 1, (size_t)(cr - reply.data) - 1), v);
+    r->group = group;
+    request_wait(r, r->node->group[group]);
+    group_retry(r->node->group[group]);
 }
 
 void request_wait_answer(struct request *r, uint32_t have)
@@ -741,11 +740,11 @@ static void wait_arguments(const struct request *r, struct bytes v[3], char text
 
 static bool wait_asks_again(const struct request *r, struct bytes reply)
 {
-    int64_t have;
-    size_t line;
-    return r->wait_replicas && r->node->now < r->deadline && !r->gone &&
-           !(r->parent && r->parent->gone) && request_reply_number(reply, ':', &have, &line) &&
-           have < r->wait_replicas - 1;
+    if (!r->wait_replicas || r->node->now >= r->deadline || r->gone ||
+        (r->parent && r->parent->gone))
+        return false;
+    struct outcome have = outcome_of(reply);
+    return have.type == OUTCOME_NUMBER && have.number < r->wait_replicas - 1;
 }
 
 /* A transaction's parts are in nobody's order: one may wait for locks that another lets go of. Nor
@@ -855,10 +854,7 @@ static void request_try(struct request *r, struct group *g)
     }
     if (r->slot_hi && !r->origin) spread_narrow(r);
     if (r->keyed && !r->origin && g->node->slot_group[r->slot] != g->id) { /* it was split off */
-        struct group *now = g->node->group[g->node->slot_group[r->slot]];
-        r->group = now->id;
-        request_wait(r, now);
-        group_retry(now);
+        request_start(r, g->node->slot_group[r->slot]);
         return;
     }
     if (r->wait_replicas && r->parent && r->parent->gone) {
@@ -1200,7 +1196,7 @@ void request_free_all(struct node *n)
     while (!list_empty(&n->requests)) {
         struct request *r = LIST_OF(n->requests.next, struct request, all);
         if (r->done && (txn_is(r->command) || job_is(r->command)))
-            r->done(r->done_ctx, (struct bytes){0});
+            r->done(r->done_ctx, outcome_of((struct bytes){0}));
         request_free(r);
     }
     map_deinit(&n->requests_by_id);

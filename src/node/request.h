@@ -69,6 +69,7 @@ bool request_refused_full(const struct node *n, const struct command *cmd,
 /* Puts it at the end of the group's waiting list, which is looked at in each slow turn, and by
  * group_retry. */
 void request_wait(struct request *r, struct group *g);
+void request_start(struct request *r, uint32_t group); /* ... and has it looked at now */
 /* For INFO: a command was evaluated over this view. */
 void request_count(struct node *n, const struct command *cmd, const struct view *v);
 /* Fetches what the view just missed, then tries again. It stays in the waiting list. */
@@ -85,9 +86,11 @@ uint64_t request_asker(const struct request *r);
 /* Is something of the same client under way that this request must not overtake or be overtaken by?
  */
 bool request_follows(const struct client *c, const struct request *r);
-/* The number in the first line of a RESP reply of this type (":1", "*3"); *line is that line's
- * size. */
-bool request_reply_number(struct bytes reply, uint8_t type, int64_t *v, size_t *line);
+/* What its reply says. */
+static inline struct outcome request_outcome(const struct request *r)
+{
+    return outcome_of(buf_bytes(&r->reply));
+}
 
 /* room.c, at the node that asks: the leader says how much its reply takes; it is not forwarded any
  * more. */

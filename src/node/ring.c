@@ -321,31 +321,16 @@ bool ring_load(struct node *n, char *error, size_t error_size)
 
 /* ---- asking the keeper ---- */
 
-static void keeper_ask(struct node *n, const struct cmd_args *a,
-                       void (*done)(void *ctx, struct bytes reply), void *ctx)
+void ring_ask(struct node *n, const struct bytes *word, uint32_t count, call_done *done, void *ctx)
 {
-    struct request *r = request_new(n);
-    request_take(r, command_named("synod|map"), a, 2);
-    r->done = done;
-    r->done_ctx = ctx;
-    r->group = 0;
-    request_wait(r, n->group[0]);
-    group_retry(n->group[0]);
+    ASSERT(n->group_count > 0);
+    call_ask(n, 0, "synod|map", word, count, done, ctx);
 }
 
-void ring_ask(struct node *n, const struct bytes *word, uint32_t count,
-              void (*done)(void *ctx, struct bytes reply), void *ctx)
-{
-    struct bytes v[24] = {BYTES("SYNOD"), BYTES("MAP")};
-    ASSERT(count + 2 <= sizeof v / sizeof *v && n->group_count > 0);
-    for (uint32_t i = 0; i < count; i++) v[2 + i] = word[i];
-    keeper_ask(n, &(struct cmd_args){v, count + 2}, done, ctx);
-}
-
-static void asked(void *ctx, struct bytes reply)
+static void asked(void *ctx, struct outcome got)
 {
     struct node *n = ctx;
-    (void)reply;
+    (void)got;
     n->ring_asking = false;
 }
 
@@ -371,11 +356,11 @@ static bool boot(struct node *n)
     for (int i = 1; i <= id->node_count; i++) n->ring_node[i].disk = id->disks[i];
     ring_put_rows(n, 0, &rows);
     struct reader r = reader_of(buf_bytes(&rows));
-    size_t most = 3 + 1 + RING_NODES_MAX + (size_t)n->group_count;
-    struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 3};
-    a.v[0] = BYTES("SYNOD"), a.v[1] = BYTES("MAP"), a.v[2] = BYTES("BOOT");
+    size_t most = 1 + 1 + RING_NODES_MAX + (size_t)n->group_count;
+    struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};
+    a.v[0] = BYTES("BOOT");
     while (reader_left(&r)) a.v[a.count++] = reader_blob(&r);
-    keeper_ask(n, &a, asked, n);
+    ring_ask(n, a.v, a.count, asked, n);
     buf_deinit(&rows);
     mem_free(a.v);
     return true;

@@ -67,11 +67,6 @@ static void unstall(struct client *c, bool failed)
     client_pause(c);
 }
 
-static void for_nobody(void *ctx, struct bytes reply)
-{
-    (void)ctx, (void)reply;
-}
-
 /* Its question may be under way. */
 void script_client_gone(struct client *c)
 {
@@ -79,26 +74,13 @@ void script_client_gone(struct client *c)
     if (!c->stalled) return;
     for (struct list *l = n->requests.next; l != &n->requests; l = l->next) {
         struct request *r = LIST_OF(l, struct request, all);
-        if (r->done && r->done_ctx == c) r->done = for_nobody;
+        if (r->done && r->done_ctx == c) r->done = NULL;
     }
 }
 
-static void ask(struct node *n, const char *name, struct bytes arg,
-                void (*done)(void *ctx, struct bytes reply), void *ctx)
+static void ask(struct node *n, const char *name, struct bytes arg, call_done *done, void *ctx)
 {
-    txn_ask_for(n, 0, &(struct txn_question){name, &arg, 1, done, ctx, NULL, NULL, ASK_WITHIN});
-}
-
-/* The bulk string of an answer. False: an error, or nothing. *nil: it says that there is none. */
-static bool bulk_of(struct bytes reply, struct bytes *bulk, bool *nil)
-{
-    int64_t size;
-    size_t line;
-    *nil = false;
-    if (!request_reply_number(reply, '$', &size, &line)) return false;
-    *nil = size < 0;
-    *bulk = bytes_of(reply.data + line, *nil ? 0 : (size_t)size);
-    return true;
+    call_group(n, 0, &(struct call){name, &arg, 1, done, ctx, NULL, NULL, ASK_WITHIN});
 }
 
 /* ---- libraries ---- */
@@ -155,14 +137,13 @@ static const struct script_name *function_named(const struct scripts *s, struct 
     return found;
 }
 
-static void functions_came(void *ctx, struct bytes reply)
+static void functions_came(void *ctx, struct outcome got)
 {
     struct node *n = ctx;
     struct scripts *s = &n->scripts;
-    struct bytes bulk;
-    bool nil, good = bulk_of(reply, &bulk, &nil);
-    if (good && !nil) {
-        struct reader r = reader_of(bulk);
+    bool good = got.status == OUTCOME_DONE;
+    if (got.type == OUTCOME_STRING) {
+        struct reader r = reader_of(got.bytes);
         s->version = reader_u64(&r);
         buf_clear(&s->rows);
         buf_append_bytes(&s->rows, reader_take(&r, reader_left(&r)));
@@ -221,13 +202,11 @@ static enum script_resolved resolve_function(struct client *c, struct bytes *nam
     return SCRIPT_GO;
 }
 
-static void body_came(void *ctx, struct bytes reply)
+static void body_came(void *ctx, struct outcome got)
 {
     struct client *c = ctx;
-    struct bytes body;
-    bool nil, good = bulk_of(reply, &body, &nil);
-    if (good && !nil) script_engine_keep(c->node->scripts.engine, body);
-    unstall(c, !good);
+    if (got.type == OUTCOME_STRING) script_engine_keep(c->node->scripts.engine, got.bytes);
+    unstall(c, got.status != OUTCOME_DONE);
 }
 
 static void ask_for_body(struct client *c, struct bytes sha)

@@ -260,12 +260,10 @@ bool session_command(struct client *c, const struct command *cmd, const struct c
 
 /* ---- what its leaders say meanwhile ---- */
 
-static void still_locked(void *ctx, struct bytes reply)
+static void still_locked(void *ctx, struct outcome got)
 {
-    static const char lost[] = "-TXNLOST";
     struct transaction *t = ctx;
-    bool is_lost = reply.size >= sizeof lost && memcmp(reply.data, lost, sizeof lost - 1) == 0;
-    if (is_lost && transaction_idle(t)) transaction_event(t, TXN_EV_GIVE_UP, 0);
+    if (got.status == OUTCOME_LOST && transaction_idle(t)) transaction_event(t, TXN_EV_GIVE_UP, 0);
     t->open--;
     transaction_end_if_over(t);
 }
@@ -279,8 +277,8 @@ static void ask_again(struct transaction *t)
         txn_put_id(&id, t->id);
         buf_u64(&token, t->part[i].token);
         t->open++;
-        txn_ask(t->node, t->part[i].group, "synod|holds",
-                (struct bytes[]){buf_bytes(&id), buf_bytes(&token)}, 2, still_locked, t);
+        call_ask(t->node, t->part[i].group, "synod|holds",
+                 (struct bytes[]){buf_bytes(&id), buf_bytes(&token)}, 2, still_locked, t);
         buf_deinit(&id), buf_deinit(&token);
     }
 }

@@ -72,28 +72,18 @@ static void finish(struct request *r)
     request_done(r);
 }
 
-static void put_error(struct bytes reply, struct reply *out)
-{
-    if (reply.size)
-        buf_append_bytes(out->out, reply);
-    else
-        reply_error(out, TEXT_UNKNOWN);
-}
-
-static void came(void *ctx, struct bytes reply)
+static void came(void *ctx, struct outcome got)
 {
     struct inquiry *q = ctx;
     struct reply out = {&q->r->reply, q->r->version};
     struct cut_snapshot s;
-    int64_t size;
-    size_t line;
     if (q->node->dead) {
         mem_free(q);
         return;
     }
-    if (!request_reply_number(reply, '$', &size, &line))
-        put_error(reply, &out);
-    else if (size < 0 || !cut_snapshot_get(bytes_of(reply.data + line, (size_t)size), &s))
+    if (got.status != OUTCOME_DONE)
+        reply_error_bytes(&out, got.bytes);
+    else if (got.type == OUTCOME_NIL || !cut_snapshot_get(got.bytes, &s))
         q->take(q, NULL, &out);
     else
         q->take(q, &s, &out);
@@ -120,8 +110,8 @@ static void inquire(struct client *c, const struct command *cmd, const struct cm
     struct buf number = {0};
     *q = (struct inquiry){c->node, parent(c, cmd, a), cut, take};
     buf_u64(&number, cut);
-    txn_ask(c->node, 0, drop ? "synod|snapshot" : "synod|snapshot-read",
-            (struct bytes[]){drop ? BYTES("DROP") : BYTES("GET"), buf_bytes(&number)}, 2, came, q);
+    call_ask(c->node, 0, drop ? "synod|snapshot" : "synod|snapshot-read",
+             (struct bytes[]){drop ? BYTES("DROP") : BYTES("GET"), buf_bytes(&number)}, 2, came, q);
     buf_deinit(&number);
 }
 
@@ -162,28 +152,24 @@ static void take_drop(struct inquiry *q, const struct cut_snapshot *s, struct re
     if (s) cut_drop(q->node, q->cut);
 }
 
-static void listed(void *ctx, struct bytes reply)
+static void listed(void *ctx, struct outcome got)
 {
     struct inquiry *q = ctx;
     struct reply out = {&q->r->reply, q->r->version};
-    int64_t count, size;
-    size_t line;
     if (q->node->dead) {
         mem_free(q);
         return;
     }
-    if (request_reply_number(reply, '*', &count, &line)) {
-        reply_array(&out, (size_t)count);
-        for (struct bytes rest = bytes_of(reply.data + line, reply.size - line);
-             request_reply_number(rest, '$', &size, &line);
-             rest = bytes_of(rest.data + line + size + 2, rest.size - line - (size_t)size - 2)) {
+    if (got.type == OUTCOME_ARRAY) {
+        reply_array(&out, (size_t)got.number);
+        for (struct outcome row; outcome_next(&got, &row);) {
             struct cut_snapshot s = {0};
-            (void)cut_snapshot_get(bytes_of(rest.data + line, (size_t)size), &s);
+            (void)cut_snapshot_get(row.bytes, &s);
             reply_map(&out, HEAD_PAIRS);
             put_head(q->node, &s, &out);
         }
     } else {
-        put_error(reply, &out);
+        reply_error_bytes(&out, got.bytes);
     }
     finish(q->r);
     mem_free(q);
@@ -193,7 +179,7 @@ static void list(struct client *c, const struct command *cmd, const struct cmd_a
 {
     struct inquiry *q = mem_zalloc(sizeof *q);
     *q = (struct inquiry){.node = c->node, .r = parent(c, cmd, a)};
-    txn_ask(c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, listed, q);
+    call_ask(c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, listed, q);
 }
 
 /* ---- splits ---- */

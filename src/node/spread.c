@@ -26,15 +26,8 @@ bool spread_counts(const struct group *g)
 
 static struct request *child_new(struct request *parent, const struct cmd_args *a, uint32_t group)
 {
-    struct node *n = parent->node;
-    struct request *r = request_new(n);
-    request_take(r, parent->command, a, parent->version);
-    r->group = group;
-    r->parent = parent;
+    struct request *r = call_part(parent, parent->command, a, group);
     if (parent->client) r->room = PART_ROOM;
-    parent->children++;
-    request_wait(r, n->group[group]);
-    group_retry(n->group[group]);
     return r;
 }
 
@@ -136,28 +129,18 @@ static void scan_begin(struct request *p)
     scan_next(p);
 }
 
-/* Takes the number in front, a line of its own. */
-static bool take_number(struct bytes *reply, uint8_t type, int64_t *v)
-{
-    size_t line;
-    if (!request_reply_number(*reply, type, v, &line)) return false;
-    *reply = bytes_of(reply->data + line, reply->size - line);
-    return true;
-}
-
 /* Adds what a group gave (redis/scan.c). Where one cannot be asked the page ends before it. */
-static void scan_add(struct request *p, struct bytes reply)
+static void scan_add(struct request *p, struct outcome got)
 {
-    int64_t parts, place, looked, keys;
-    if (!take_number(&reply, '*', &parts) || !take_number(&reply, ':', &place) ||
-        !take_number(&reply, ':', &looked) || !take_number(&reply, '*', &keys)) {
+    struct outcome place, looked, keys;
+    if (!outcome_next(&got, &place) || !outcome_next(&got, &looked) || !outcome_next(&got, &keys)) {
         p->items = 0;
         return;
     }
-    p->place = (uint64_t)place;
-    p->items -= (uint64_t)looked < p->items ? (uint64_t)looked : p->items;
-    p->sum += keys;
-    buf_append_bytes(&p->reply, reply);
+    p->place = (uint64_t)place.number;
+    p->items -= (uint64_t)looked.number < p->items ? (uint64_t)looked.number : p->items;
+    p->sum += keys.number;
+    buf_append_bytes(&p->reply, keys.bytes);
     if (p->reply.size >= PAGE_BYTES) p->items = 0;
 }
 
@@ -221,29 +204,21 @@ static void parent_finish(struct request *p)
 /* Adds one group's reply to what the parent has. */
 static void parent_add(struct request *p, struct bytes reply)
 {
-    int64_t v;
-    size_t line;
-    bool error = reply.size && reply.data[0] == '-';
+    struct outcome got = outcome_of(reply);
+    enum cmd_spread how = p->command->spread;
+    bool error = got.status != OUTCOME_DONE;
     if (p->failed) return;
-    if (p->command->spread == CMD_SPREAD_CURSOR && (!error || p->sum)) {
-        scan_add(p, reply);
-    } else if (!error && p->wait_replicas) { /* what the least replicated group has */
-        if (request_reply_number(reply, ':', &v, &line) && v < p->sum) p->sum = v;
-    } else if (!error && p->command->spread == CMD_SPREAD_SUM &&
-               request_reply_number(reply, ':', &v, &line)) {
-        p->sum += v;
-    } else if (!error && p->command->spread == CMD_SPREAD_CONCAT &&
-               request_reply_number(reply, '*', &v, &line)) {
-        p->sum += v;
-        buf_append(&p->reply, reply.data + line, reply.size - line);
-    } else if (!error && p->command->spread == CMD_SPREAD_ANY &&
-               (reply.data[0] == '_' || bytes_equal(reply, BYTES("$-1\r\n")))) {
-        return;
-    } else if (error || p->command->spread == CMD_SPREAD_ANY) { /* the first error, or the first
-                                                                   that is not nil, is the answer */
+    if (how == CMD_SPREAD_CURSOR && (!error || p->sum)) {
+        scan_add(p, got);
+    } else if (error || (how == CMD_SPREAD_ANY && got.type != OUTCOME_NIL)) { /* the answer */
         buf_clear(&p->reply);
         buf_append_bytes(&p->reply, reply);
         p->failed = true;
+    } else if (p->wait_replicas) { /* what the least replicated group has */
+        if (got.number < p->sum) p->sum = got.number;
+    } else {
+        p->sum += got.number;
+        buf_append_bytes(&p->reply, got.bytes);
     }
 }
 

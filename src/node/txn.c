@@ -16,37 +16,6 @@
 #define LOCK_ITEMS                                                                                 \
     1000 /* that are asked for at once: the leader locks and reads them in one turn */
 
-/* ---- asking ---- */
-
-void txn_ask_for(struct node *n, uint32_t group, const struct txn_question *q)
-{
-    struct bytes v[10] = {BYTES("SYNOD"), bytes_str(strchr(q->name, '|') + 1)};
-    struct group *g = group_named(n, group);
-    if (!g) {
-        q->done(q->ctx, BYTES("-TRYAGAIN this node does not know the group yet\r\n"));
-        return;
-    }
-    struct request *r = request_new(n);
-    ASSERT(q->count + 2 <= sizeof v / sizeof *v);
-    for (uint32_t i = 0; i < q->count; i++) v[2 + i] = q->arg[i];
-    request_take(r, command_named(q->name), &(struct cmd_args){v, q->count + 2}, 2);
-    r->done = q->done;
-    r->done_ctx = q->ctx;
-    r->group = g->id;
-    r->traced = q->report != NULL;
-    r->report = q->report;
-    r->upto = q->upto;
-    if (q->within) r->deadline = n->now + q->within;
-    request_wait(r, g);
-    group_retry(g);
-}
-
-void txn_ask(struct node *n, uint32_t group, const char *name, const struct bytes *arg,
-             uint32_t count, void (*done)(void *ctx, struct bytes reply), void *ctx)
-{
-    txn_ask_for(n, group, &(struct txn_question){name, arg, count, done, ctx, NULL, NULL, 0});
-}
-
 static struct txn_id new_id(struct node *n)
 {
     uint64_t life = n->identity.incarnation & ((1ull << 48) - 1);
@@ -114,31 +83,26 @@ struct answer_for {
     uint64_t upto; /* of the group's log: struct hold */
 };
 
-static void keep_error(struct transaction *t, struct bytes reply)
+static void keep_error(struct transaction *t, struct bytes text)
 {
-    if (t->error.size) return;
-    buf_append(&t->error, reply.data + 1, reply.size - 3); /* "-text\r\n" */
+    if (!t->error.size) buf_append_bytes(&t->error, text);
 }
 
 /* What an answer that is an error means for the machine. */
-static uint8_t refusal(struct transaction *t, struct bytes reply)
+static uint8_t refusal(struct transaction *t, struct outcome got)
 {
-    bool lost = !reply.size || bytes_begins(reply, "-UNKNOWN");
-    t->retries = lost || bytes_begins(reply, "-TXNLOST") || bytes_begins(reply, "-TRYAGAIN");
+    bool lost = got.status == OUTCOME_UNKNOWN;
+    t->retries = lost || got.status == OUTCOME_LOST || got.status == OUTCOME_AGAIN;
     if (lost) return TXN_EV_LOST;
-    if (!t->retries) keep_error(t, reply);
-    if (bytes_begins(reply, "-TRYAGAIN") || bytes_begins(reply, "-CLUSTERDOWN"))
-        return TXN_EV_FAILED;
-    return TXN_EV_NO;
+    if (!t->retries) keep_error(t, got.bytes);
+    return got.status == OUTCOME_AGAIN || got.status == OUTCOME_DOWN ? TXN_EV_FAILED : TXN_EV_NO;
 }
 
 /* LOCK: token, times, rows. False: it cannot be read. */
-static bool take_locked(struct transaction *t, struct part *p, struct bytes reply)
+static bool take_locked(struct transaction *t, struct part *p, struct outcome got)
 {
-    int64_t size;
-    size_t line;
-    if (!request_reply_number(reply, '$', &size, &line) || size < 24) return false;
-    struct reader r = reader_of(bytes_of(reply.data + line, (size_t)size));
+    if (got.type != OUTCOME_STRING || got.bytes.size < 24) return false;
+    struct reader r = reader_of(got.bytes);
     p->token = reader_u64(&r);
     int64_t now_ms = (int64_t)reader_u64(&r);
     uint64_t newest = reader_u64(&r);
@@ -151,36 +115,37 @@ static bool take_locked(struct transaction *t, struct part *p, struct bytes repl
 
 static void send_part(struct transaction *t, uint32_t i);
 
-static void on_answer(struct transaction *t, uint32_t i, struct bytes reply)
+static void on_answer(struct transaction *t, uint32_t i, struct outcome got)
 {
     struct part *p = &t->part[i];
-    int64_t number;
-    size_t line;
-    if (!reply.size || reply.data[0] == '-') {
-        transaction_event(t, refusal(t, reply), i);
-    } else if (p->asked == TXN_FX_LOCK &&
-               (bytes_begins(reply, "$-1") || bytes_begins(reply, "_"))) {
+    if (got.status != OUTCOME_DONE) {
+        transaction_event(t, refusal(t, got), i);
+    } else if (p->asked == TXN_FX_LOCK && got.type == OUTCOME_NIL) {
         t->unwatched = true;
         transaction_event(t, TXN_EV_NO, i);
     } else if (p->asked == TXN_FX_LOCK) {
-        if (take_locked(t, p, reply)) {
+        if (take_locked(t, p, got)) {
             if (!p->lo.size && p->asked_items < p->items.size)
                 send_part(t, i); /* the next piece */
             else
                 transaction_event(t, TXN_EV_YES, i);
         } else {
-            keep_error(t, BYTES("-ERR a group's leader answers what this node cannot read\r\n"));
+            keep_error(t, BYTES("ERR a group's leader answers what this node cannot read"));
             transaction_event(t, TXN_EV_NO, i);
         }
-    } else if (request_reply_number(reply, ':', &number, &line)) { /* PREPARED, RESOLVE, DECIDE */
+    } else if (got.type == OUTCOME_NUMBER) { /* PREPARED, RESOLVE, DECIDE */
         t->retries = true;
-        transaction_event(t, number > 0 ? TXN_EV_YES : number == 0 ? TXN_EV_NO : TXN_EV_NONE, i);
+        transaction_event(t,
+                          got.number > 0    ? TXN_EV_YES
+                          : got.number == 0 ? TXN_EV_NO
+                                            : TXN_EV_NONE,
+                          i);
     } else {
         transaction_event(t, TXN_EV_YES, i);
     }
 }
 
-static void answered(void *ctx, struct bytes reply);
+static void answered(void *ctx, struct outcome got);
 
 static void send_as(struct transaction *t, uint32_t i, uint64_t ask, const char *name,
                     const struct bytes *arg, uint32_t count)
@@ -189,9 +154,9 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t ask, const char 
     *a = (struct answer_for){t, i, ask, strcmp(name, "synod|lock") == 0, 0, {0}, 0};
     if (t->trace) a->step = txn_trace_asked(t, i, name);
     t->open++;
-    txn_ask_for(t->node, t->part[i].group,
-                &(struct txn_question){name, arg, count, answered, a, a->step ? &a->report : NULL,
-                                       &a->upto, 0});
+    call_group(
+        t->node, t->part[i].group,
+        &(struct call){name, arg, count, answered, a, a->step ? &a->report : NULL, &a->upto, 0});
 }
 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,
@@ -210,22 +175,22 @@ static void send_finish(struct transaction *t, uint32_t i, uint64_t ask, bool co
 }
 
 /* A LOCK that was granted although its transaction had been told to end first. */
-static bool locked_late(const struct answer_for *a, struct bytes reply)
+static bool locked_late(const struct answer_for *a, struct outcome got)
 {
-    return a->locks && !a->t->node->dead && reply.size && reply.data[0] != '-';
+    return a->locks && !a->t->node->dead && got.status == OUTCOME_DONE;
 }
 
-static void answered(void *ctx, struct bytes reply)
+static void answered(void *ctx, struct outcome got)
 {
     struct answer_for *a = ctx;
     struct transaction *t = a->t;
     uint32_t i = a->part;
     bool mine = a->ask == t->part[i].asks && !t->over;
     if (a->upto > t->part[i].upto) t->part[i].upto = a->upto;
-    if (a->step) txn_trace_answered(t, a->step, i, reply, buf_bytes(&a->report));
+    if (a->step) txn_trace_answered(t, a->step, i, got, buf_bytes(&a->report));
     if (mine)
-        on_answer(t, i, reply);
-    else if (locked_late(a, reply))
+        on_answer(t, i, got);
+    else if (locked_late(a, got))
         send_finish(t, i, 0, false); /* whose answer is for nobody */
     buf_deinit(&a->report);
     mem_free(a);
@@ -397,9 +362,8 @@ void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 
 void transaction_refuse(struct transaction *t)
 {
-    struct bytes text = buf_bytes(&t->reply); /* "-text\r\n" */
     if (t->session) {
-        buf_append(&t->error, text.data + 1, text.size - 3);
+        buf_append_bytes(&t->error, outcome_of(buf_bytes(&t->reply)).bytes);
         buf_u8(&t->error, 0);
         session_ended(t->session, (const char *)t->error.data);
     }
@@ -568,16 +532,9 @@ void txn_begin(struct client *c, const struct command *cmd, const struct cmd_arg
     begin_with(request_parent(c, cmd, a), traced);
 }
 
-void txn_run(struct node *n, const char *name, const struct cmd_args *a,
-             void (*done)(void *ctx, struct bytes reply), void *ctx)
+void txn_run(struct node *n, const struct call *c)
 {
-    struct request *r = request_new(n);
-    request_take(r, command_named(name), a, 2);
-    r->done = done;
-    r->done_ctx = ctx;
-    r->group = UINT32_MAX;
-    r->state = REQUEST_RUNNING;
-    begin_with(r, false);
+    begin_with(call_own(n, c), false);
     txn_look_at(n, n->now);
 }
 

@@ -135,7 +135,7 @@ void txn_trace_drop(struct transaction *t); /* the node ends: nobody gets a repl
 /* A command of this full name is asked of a part. What it returns is for _answered; 0: not noted.
  */
 uint32_t txn_trace_asked(struct transaction *t, uint32_t part, const char *name);
-void txn_trace_answered(struct transaction *t, uint32_t step, uint32_t part, struct bytes reply,
+void txn_trace_answered(struct transaction *t, uint32_t step, uint32_t part, struct outcome got,
                         struct bytes report);
 void txn_trace_evaluates(struct transaction *t);
 void txn_trace_evaluated(struct transaction *t, const char *outcome);

@@ -14,17 +14,12 @@ struct forgets {
     uint64_t at; /* 0: nothing is to be forgotten */
 };
 
-static void told(void *ctx, struct bytes reply)
-{
-    (void)ctx, (void)reply;
-}
-
 static void tell(struct node *n, uint32_t group)
 {
     struct buf ids = n->forgets->ids[group];
     n->forgets->ids[group] = (struct buf){0};
     struct bytes arg = buf_bytes(&ids);
-    txn_ask(n, group, "synod|forget", &arg, 1, told, NULL);
+    call_ask(n, group, "synod|forget", &arg, 1, NULL, NULL);
     buf_deinit(&ids);
 }
 

@@ -163,19 +163,25 @@ static struct errand *errand_new(struct group *g, struct txn_id id)
 }
 
 static void ask(struct node *n, uint32_t group, const char *name, struct txn_id id, int commit,
-                void (*done)(void *ctx, struct bytes reply), void *ctx)
+                call_done *done, void *ctx)
 {
     struct buf text = {0}, number = {0};
     txn_put_id(&text, id);
     buf_u64(&number, commit > 0);
-    txn_ask(n, group, name, (struct bytes[]){buf_bytes(&text), buf_bytes(&number)},
-            commit < 0 ? 1 : 2, done, ctx);
+    call_ask(n, group, name, (struct bytes[]){buf_bytes(&text), buf_bytes(&number)},
+             commit < 0 ? 1 : 2, done, ctx);
     buf_deinit(&text), buf_deinit(&number);
 }
 
-static void told(void *ctx, struct bytes reply)
+/* What a group would say that need not be asked. */
+static struct outcome as_if(int64_t number)
 {
-    (void)reply;
+    return (struct outcome){.type = OUTCOME_NUMBER, .number = number};
+}
+
+static void told(void *ctx, struct outcome got)
+{
+    (void)got;
     mem_free(ctx);
 }
 
@@ -184,24 +190,20 @@ static void finish_here(struct errand *e, bool commit)
     ask(e->node, e->group, "synod|finish", e->id, commit, told, e);
 }
 
-static void resolved(void *ctx, struct bytes reply)
+static void resolved(void *ctx, struct outcome got)
 {
     struct errand *e = ctx;
-    int64_t commit;
-    size_t line;
-    if (request_reply_number(reply, ':', &commit, &line))
-        finish_here(e, commit > 0);
+    if (got.type == OUTCOME_NUMBER)
+        finish_here(e, got.number > 0);
     else
         mem_free(e); /* it is asked again */
 }
 
 /* The anchor itself then tells the others (sweep). */
-static void decided_now(void *ctx, struct bytes reply)
+static void decided_now(void *ctx, struct outcome got)
 {
     struct errand *e = ctx;
-    int64_t commit;
-    size_t line;
-    if (request_reply_number(reply, ':', &commit, &line) && commit && e->anchor != e->group)
+    if (got.type == OUTCOME_NUMBER && got.number && e->anchor != e->group)
         finish_here(e, true);
     else
         mem_free(e);
@@ -233,16 +235,14 @@ static void gathered(struct errand *e)
         ask(e->node, e->anchor, "synod|decide", e->id, -1, decided_now, e);
 }
 
-static void is_prepared(void *ctx, struct bytes reply)
+static void is_prepared(void *ctx, struct outcome got)
 {
     struct errand *e = ctx;
-    int64_t state;
-    size_t line;
-    bool said = request_reply_number(reply, ':', &state, &line);
-    bool enough = said && state != 2 && !e->knows;
+    bool said = got.type == OUTCOME_NUMBER;
+    bool enough = said && got.number != 2 && !e->knows;
     e->failed |= !said;
     e->knows |= enough;
-    if (enough && state == 1) /* at the anchor: committed */
+    if (enough && got.number == 1) /* at the anchor: committed */
         finish_here(mem_dup(e, sizeof *e), true);
     else if (enough)
         was_refused(mem_dup(e, sizeof *e));
@@ -255,7 +255,7 @@ static void gather(struct errand *e, struct reader *groups)
         uint32_t group = reader_u32(groups);
         e->open++;
         if (is_merged_away(e->node, group))
-            is_prepared(e, BYTES(":0\r\n"));
+            is_prepared(e, as_if(0));
         else
             ask(e->node, group, "synod|prepared", e->id, -1, is_prepared, e);
     }
@@ -276,18 +276,18 @@ static void in_doubt(struct group *g, struct lock_owner *o)
     e->anchor = r.anchor;
     e->open = 1;
     if (MUTANT(MUTANT_TXN_UNASKED))
-        is_prepared(e, BYTES(":1\r\n"));
+        is_prepared(e, as_if(1));
     else if (MUTANT(MUTANT_TXN_ALONE))
-        is_prepared(e, BYTES(":0\r\n"));
+        is_prepared(e, as_if(0));
     else
         gather(e, &groups);
     mem_free(copy);
 }
 
-static void finished(void *ctx, struct bytes reply)
+static void finished(void *ctx, struct outcome got)
 {
     struct errand *e = ctx;
-    e->failed |= !reply.size || reply.data[0] != '+';
+    e->failed |= got.status != OUTCOME_DONE;
     if (--e->open) return;
     if (e->failed || !e->forgets)
         mem_free(e);
@@ -311,19 +311,17 @@ static void tell_all(struct errand *e)
     for (uint32_t i = 0; i < r.count; i++) {
         uint32_t group = reader_u32(&groups);
         if (group == e->group || is_merged_away(n, group))
-            finished(e, BYTES("+OK\r\n"));
+            finished(e, as_if(1));
         else
             ask(n, group, "synod|finish", e->id, 1, finished, e);
     }
-    finished(e, BYTES("+OK\r\n"));
+    finished(e, as_if(1));
 }
 
-static void decided(void *ctx, struct bytes reply)
+static void decided(void *ctx, struct outcome got)
 {
     struct errand *e = ctx;
-    int64_t commit;
-    size_t line;
-    if (request_reply_number(reply, ':', &commit, &line) && commit == 1)
+    if (outcome_is(got, 1))
         tell_all(e);
     else
         mem_free(e);

@@ -145,15 +145,13 @@ static void one_less(struct inquiry *q)
     mem_free(q);
 }
 
-static void answered(void *ctx, struct bytes reply)
+static void answered(void *ctx, struct outcome got)
 {
     struct asked *a = ctx;
     struct inquiry *q = a->q;
-    int64_t size;
-    size_t line;
-    if (request_reply_number(reply, '$', &size, &line) && size > 0) {
-        take_state(q, a->group, bytes_of(reply.data + line, (size_t)size));
-    } else if (!reply.size || reply.data[0] == '-') {
+    if (got.type == OUTCOME_STRING) {
+        take_state(q, a->group, got.bytes);
+    } else if (got.status != OUTCOME_DONE) {
         q->found[q->count++] = (struct found){a->group, SILENT};
         q->silent++;
     }
@@ -168,13 +166,13 @@ static void ask(struct inquiry *q, uint32_t group)
     *a = (struct asked){q, group};
     q->open++;
     txn_put_id(&id, q->id);
-    txn_ask_for(q->node, group,
-                &(struct txn_question){.name = "synod|state",
-                                       .arg = &(struct bytes){id.data, id.size},
-                                       .count = 1,
-                                       .done = answered,
-                                       .ctx = a,
-                                       .within = ASK_TIME});
+    call_group(q->node, group,
+               &(struct call){.name = "synod|state",
+                              .arg = &(struct bytes){id.data, id.size},
+                              .count = 1,
+                              .done = answered,
+                              .ctx = a,
+                              .within = ASK_TIME});
     buf_deinit(&id);
 }
 

@@ -162,24 +162,24 @@ uint32_t txn_trace_asked(struct transaction *t, uint32_t part, const char *name)
 }
 
 static const char *yes(const struct transaction *t, uint32_t part, const char *phase,
-                       struct bytes reply)
+                       struct outcome got)
 {
-    bool nil = reply.data[0] == '_' || (reply.size > 1 && reply.data[1] == '-');
+    bool nil = got.type == OUTCOME_NIL;
     bool wrote = t->machine.commits && t->state[part].writes;
     switch (phase[0]) {
     case 'L': return nil ? "refused: a watched key was written to" : "locked";
     case 'H': return "all is still locked";
-    case 'P': return bytes_equal(reply, BYTES(":0\r\n")) ? "it is not, nor will it be" : "prepared";
-    case 'R': return bytes_equal(reply, BYTES(":1\r\n")) ? "committed" : "ended";
+    case 'P': return outcome_is(got, 0) ? "it is not, nor will it be" : "prepared";
+    case 'R': return outcome_is(got, 1) ? "committed" : "ended";
     case 'A': return "committed and applied";
     case 'D':
-        return bytes_equal(reply, BYTES(":1\r\n")) ? "committed: this group is the anchor"
-                                                   : "there is no such transaction (any more)";
+        return outcome_is(got, 1) ? "committed: this group is the anchor"
+                                  : "there is no such transaction (any more)";
     default: return wrote ? "applied" : "let go";
     }
 }
 
-void txn_trace_answered(struct transaction *t, uint32_t step, uint32_t part, struct bytes reply,
+void txn_trace_answered(struct transaction *t, uint32_t step, uint32_t part, struct outcome got,
                         struct bytes report)
 {
     struct step *s = &t->trace->step[step - 1];
@@ -187,12 +187,10 @@ void txn_trace_answered(struct transaction *t, uint32_t step, uint32_t part, str
     t->trace->open--;
     s->answered = now(t->trace);
     if (g && group_leader_node(g)) s->node = group_leader_node(g);
-    if (!reply.size)
-        snprintf(s->outcome, sizeof s->outcome, "the node ended");
-    else if (reply.data[0] == '-')
-        put_text(s->outcome, sizeof s->outcome, bytes_of(reply.data + 1, reply.size - 3));
+    if (got.status != OUTCOME_DONE)
+        put_text(s->outcome, sizeof s->outcome, got.bytes);
     else
-        snprintf(s->outcome, sizeof s->outcome, "%s", yes(t, part, s->phase, reply));
+        snprintf(s->outcome, sizeof s->outcome, "%s", yes(t, part, s->phase, got));
     put_text(s->report, sizeof s->report, report);
 }
 
@@ -212,10 +210,9 @@ void txn_trace_evaluated(struct transaction *t, const char *outcome)
 void txn_trace_answer(struct transaction *t, struct request *r)
 {
     struct txn_trace *trace = t->trace;
-    struct bytes reply = buf_bytes(&r->reply);
+    struct outcome got = request_outcome(r);
     char text[OUTCOME] = "the client's reply is known";
-    if (reply.size > 3 && reply.data[0] == '-')
-        put_text(text, sizeof text, bytes_of(reply.data + 1, reply.size - 3));
+    if (got.status != OUTCOME_DONE) put_text(text, sizeof text, got.bytes);
     trace->answered = now(trace);
     trace->until = trace->node->now + TRACE_WAIT;
     trace->r = r;

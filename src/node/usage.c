@@ -128,8 +128,8 @@ void usage_note(struct client *c, const struct answer *a, struct bytes reply)
     uint64_t micros = n->now > a->began ? (n->now - a->began) / 1000 : 0;
     struct command_usage *u = a->command ? usage_of(n, a->command) : NULL;
     n->stats.net_out += reply.size;
-    bool error = reply.size > 1 && reply.data[0] == '-';
-    if (error) note_error(&n->usage, bytes_of(reply.data + 1, reply.size - 1));
+    bool error = outcome_fails(reply);
+    if (error) note_error(&n->usage, outcome_of(reply).bytes);
     if (u) {
         u->calls++;
         u->micros += micros;

@@ -106,6 +106,13 @@ void reply_errorf(struct reply *r, const char *format, ...)
              bytes_of(text, (size_t)size < sizeof text ? (size_t)size : sizeof text - 1));
 }
 
+void reply_error_bytes(struct reply *r, struct bytes text)
+{
+    buf_u8(r->out, '-');
+    buf_append_bytes(r->out, text);
+    buf_append_bytes(r->out, BYTES("\r\n"));
+}
+
 void reply_i64(struct reply *r, int64_t v)
 {
     put_head(r->out, ':', v);

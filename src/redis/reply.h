@@ -25,6 +25,7 @@ void reply_simple(struct reply *r, const char *text);
 void reply_error(struct reply *r,
                  const char *text); /* "ERR ..." or another prefix; one line, no CR LF */
 void reply_errorf(struct reply *r, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void reply_error_bytes(struct reply *r, struct bytes text); /* one that another reply had */
 void reply_i64(struct reply *r, int64_t v);
 void reply_bulk(struct reply *r, struct bytes s);
 void reply_bulk_head(struct reply *r, size_t size); /* then so many bytes, and CR LF */

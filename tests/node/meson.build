@@ -45,7 +45,7 @@ test('node_cut', executable('test_cut', 'test_cut.c', 'cluster.c', planted, incl
 test('node_job', executable('test_job_node', 'test_job.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_job_task', executable('test_job_task', 'test_job_task.c', 'cluster.c', planted, include_directories: test_inc,
-  dependencies: [node_dep, sim_world_dep, space_dep, worker_dep, cmocka], link_args: ['-Wl,--wrap=job_send', '-Wl,--wrap=txn_ask_for']),
+  dependencies: [node_dep, sim_world_dep, space_dep, worker_dep, cmocka], link_args: ['-Wl,--wrap=job_send', '-Wl,--wrap=call_group']),
   suite: 'unit', timeout: 180, env: {'JOB_WORKER': job_worker.full_path()}, depends: job_worker)
 test('node_job_rows', executable('test_job_rows', 'test_job_rows.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka],

@@ -4,13 +4,13 @@
 void asks_ask(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
               void *ctx)
 {
-    txn_ask(n, 0, name, a->v, a->count, done, ctx);
+    call_ask(n, 0, name, a->v, a->count, done, ctx);
 }
 
 void asks_run(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
               void *ctx)
 {
-    txn_run(n, name, a, done, ctx);
+    txn_run(n, &(struct call){name, a->v + 2, a->count - 2, done, ctx});
 }
 
 struct txn_id asks_txn_id(const struct node *n, uint64_t seq)

@@ -4,10 +4,11 @@
 
 #include "node/node.h"
 #include "redis/command.h"
+#include "redis/outcome.h"
 #include "shard/locks.h"
 
-typedef void node_asked(void *ctx, struct bytes reply);
-/* txn_ask of group 0, txn_run. */
+typedef void node_asked(void *ctx, struct outcome got);
+/* call_ask of group 0, txn_run. */
 void asks_ask(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
               void *ctx);
 void asks_run(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,

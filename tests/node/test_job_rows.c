@@ -28,10 +28,20 @@ struct heard {
     uint32_t times;
 };
 
-static void answered(void *ctx, struct bytes reply)
+static void answered(void *ctx, struct outcome got)
 {
     struct heard *a = ctx;
-    buf_append_bytes(&a->text, reply);
+    struct reply out = {&a->text, 2};
+    switch (got.type) {
+    case OUTCOME_ERROR: reply_error_bytes(&out, got.bytes); break;
+    case OUTCOME_NIL: reply_nil(&out); break;
+    case OUTCOME_NUMBER: reply_i64(&out, got.number); break;
+    case OUTCOME_STRING: reply_bulk(&out, got.bytes); break;
+    case OUTCOME_ARRAY:
+        reply_array(&out, (size_t)got.number), buf_append_bytes(&a->text, got.bytes);
+        break;
+    case OUTCOME_OTHER: reply_ok(&out);
+    }
     a->times++;
 }
 

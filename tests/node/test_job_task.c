@@ -51,8 +51,8 @@ static struct {
 
 bool __real_job_send(struct node *n, uint16_t to, const struct job_msg *m);
 bool __wrap_job_send(struct node *n, uint16_t to, const struct job_msg *m);
-void __real_txn_ask_for(struct node *n, uint32_t group, const struct txn_question *q);
-void __wrap_txn_ask_for(struct node *n, uint32_t group, const struct txn_question *q);
+void __real_call_group(struct node *n, uint32_t group, const struct call *q);
+void __wrap_call_group(struct node *n, uint32_t group, const struct call *q);
 
 static void repeat_piece(struct node *n, uint16_t to, const struct job_msg *m)
 {
@@ -113,21 +113,21 @@ static void stage(const struct bytes *arg)
     rig.stage[rig.stages++] = s;
 }
 
-void __wrap_txn_ask_for(struct node *n, uint32_t group, const struct txn_question *q)
+void __wrap_call_group(struct node *n, uint32_t group, const struct call *q)
 {
     if (strcmp(q->name, "synod|job") != 0) {
-        __real_txn_ask_for(n, group, q);
+        __real_call_group(n, group, q);
         return;
     }
     assert_int_equal(group, 0);
     assert_int_equal(q->count, 7);
     EXPECT_BYTES(q->arg[0], "STAGE");
     if (!rig.answer) {
-        q->done(q->ctx, (struct bytes){0});
+        q->done(q->ctx, outcome_of((struct bytes){0}));
         return;
     }
     if (strcmp(rig.answer, ":1\r\n") == 0) stage(q->arg);
-    q->done(q->ctx, bytes_str(rig.answer));
+    q->done(q->ctx, outcome_of(bytes_str(rig.answer)));
 }
 
 /* ---- the owner ---- */

@@ -1,6 +1,7 @@
 /* Replies, byte by byte, in both versions. */
 #include "test.h"
 #include "base/prng.h"
+#include "redis/outcome.h"
 #include "redis/reply.h"
 
 #include <inttypes.h>
@@ -89,6 +90,27 @@ TEST(numbers_for_people_have_no_exponent_and_no_idle_zeros)
     for (size_t i = 0; i < sizeof row / sizeof *row; i++)
         EXPECT_BYTES(bytes_of(text, reply_format_human(text, row[i].v)), row[i].text);
     assert_true(reply_format_human(text, 1e4932L) > 4900); /* the longest there is fits */
+}
+
+TEST(a_reply_is_read_back_as_a_status_and_a_value)
+{
+    struct outcome all = outcome_of(BYTES("*4\r\n:-7\r\n$3\r\na\r\n\r\n$-1\r\n-TRYAGAIN soon\r\n")),
+                   item;
+    assert_true(outcome_next(&all, &item) && outcome_is(item, -7));
+    assert_true(outcome_next(&all, &item) && item.type == OUTCOME_STRING);
+    EXPECT_BYTES(item.bytes, "a\r\n");
+    assert_true(outcome_next(&all, &item) && item.type == OUTCOME_NIL);
+    assert_true(outcome_next(&all, &item) && outcome_passes(item));
+    EXPECT_BYTES(item.bytes, "TRYAGAIN soon");
+    assert_false(outcome_next(&all, &item));
+    assert_int_equal(outcome_of(BYTES("-ERR no\r\n")).status, OUTCOME_REFUSED);
+}
+
+TEST(a_reply_that_is_cut_short_says_nothing)
+{
+    struct bytes whole = BYTES("$10\r\n0123456789\r\n");
+    for (size_t size = 0; size < whole.size; size++)
+        assert_int_equal(outcome_of(bytes_of(whole.data, size)).status, OUTCOME_UNKNOWN);
 }
 
 TEST_MAIN
