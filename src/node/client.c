@@ -368,26 +368,6 @@ static void give_way(struct client *c)
 
 /* ---- CLIENT PAUSE ---- */
 
-/* Must the command that was parsed wait? CLIENT itself need not, or nobody could end it. */
-static bool must_hold_back(const struct client *c)
-{
-    const struct node *n = c->node;
-    const struct cmd_args a = {c->args.v, c->args.count};
-    if (n->now >= n->hold_until) return false;
-    const struct command *cmd = command_find(&a, NULL);
-    if (!cmd || bytes_equal_nocase(a.v[0], "client")) return false;
-    bool exec = !cmd->parent && strcmp(cmd->name, "exec") == 0;
-    if (multi_count(c) >= 0 && !exec) return false; /* it is only queued */
-    uint32_t flags = exec ? multi_flags(c) : cmd->flags;
-    return n->holds_all || flags & CMD_WRITE;
-}
-
-static void hold_back(struct client *c)
-{
-    c->stalled = c->held_back = true;
-    c->node->held_back++;
-}
-
 static void go_on(struct client *c)
 {
     if (!c->held_back) return;
@@ -429,13 +409,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
             break;
         }
         if (size == 0) break;
-        if (c->args.count && must_hold_back(c)) {
-            hold_back(c);
-            break;
-        }
-        enum script_resolved resolved = c->args.count ? script_resolve(c) : SCRIPT_GO;
-        if (resolved != SCRIPT_STALL) done += (size_t)size;
-        if (resolved == SCRIPT_GO && c->args.count) request_dispatch(c);
+        if (!c->args.count || request_dispatch(c)) done += (size_t)size;
         resp_reset(&c->args);
         commands++;
         n->turn_commands++;

@@ -25,12 +25,12 @@ static void client_line(struct client *c, struct buf *out)
                c->version, c->lib_name, c->lib_version);
 }
 
-void local_client_id(struct local *l)
+static void local_client_id(struct local *l)
 {
     reply_i64(l->out, (int64_t)l->c->id);
 }
 
-void local_client_getname(struct local *l)
+static void local_client_getname(struct local *l)
 {
     if (l->c->name[0])
         reply_bulk_str(l->out, l->c->name);
@@ -38,7 +38,7 @@ void local_client_getname(struct local *l)
         reply_nil(l->out);
 }
 
-void local_client_setname(struct local *l)
+static void local_client_setname(struct local *l)
 {
     struct bytes name = l->a->v[2];
     if (name.size >= sizeof l->c->name) {
@@ -53,7 +53,7 @@ void local_client_setname(struct local *l)
 }
 
 /* CLIENT PAUSE ms [WRITE|ALL]: of this node's clients. */
-void local_client_pause(struct local *l)
+static void local_client_pause(struct local *l)
 {
     struct node *n = l->n;
     int64_t ms;
@@ -74,7 +74,7 @@ void local_client_pause(struct local *l)
 }
 
 /* CLIENT UNBLOCK id [TIMEOUT|ERROR] */
-void local_client_unblock(struct local *l)
+static void local_client_unblock(struct local *l)
 {
     int64_t id;
     bool error = arg_is(l, 3, "error");
@@ -89,13 +89,13 @@ void local_client_unblock(struct local *l)
     }
 }
 
-void local_client_unpause(struct local *l)
+static void local_client_unpause(struct local *l)
 {
     l->n->hold_until = 0;
     reply_ok(l->out);
 }
 
-void local_client_setinfo(struct local *l)
+static void local_client_setinfo(struct local *l)
 {
     struct bytes value = l->a->v[3];
     bool name = arg_is(l, 2, "lib-name"), version = arg_is(l, 2, "lib-ver");
@@ -116,7 +116,7 @@ void local_client_setinfo(struct local *l)
     }
 }
 
-void local_client_info(struct local *l)
+static void local_client_info(struct local *l)
 {
     struct buf text = {0};
     client_line(l->c, &text);
@@ -157,7 +157,7 @@ static bool list_ids(struct local *l, struct buf *text)
 }
 
 /* CLIENT LIST [TYPE type] [ID id ...]: one of them */
-void local_client_list(struct local *l)
+static void local_client_list(struct local *l)
 {
     struct buf text = {0};
     bool nobody = false, all = l->a->count == 2, typed = l->a->count == 4 && arg_is(l, 2, "type");
@@ -227,7 +227,7 @@ static bool kill_matches(const struct local *l, const struct kill *k, const stru
            (!k->laddr.data || bytes_equal(k->laddr, bytes_str(l->n->listen)));
 }
 
-void local_client_kill(struct local *l)
+static void local_client_kill(struct local *l)
 {
     struct kill k;
     int64_t killed = 0;
@@ -264,17 +264,17 @@ static void on_off(struct local *l, bool *flag)
     reply_ok(l->out);
 }
 
-void local_client_no_evict(struct local *l)
+static void local_client_no_evict(struct local *l)
 {
     on_off(l, &l->c->no_evict);
 }
 
-void local_client_no_touch(struct local *l)
+static void local_client_no_touch(struct local *l)
 {
     on_off(l, &l->c->no_touch);
 }
 
-void local_client_reply(struct local *l)
+static void local_client_reply(struct local *l)
 {
     struct client *c = l->c;
     if (arg_is(l, 2, "on")) {
@@ -288,3 +288,13 @@ void local_client_reply(struct local *l)
         reply_error(l->out, ERR_SYNTAX);
     }
 }
+
+const struct local_row client_locals[] = {
+    {"client|getname", local_client_getname},   {"client|id", local_client_id},
+    {"client|info", local_client_info},         {"client|kill", local_client_kill},
+    {"client|list", local_client_list},         {"client|no-evict", local_client_no_evict},
+    {"client|no-touch", local_client_no_touch}, {"client|pause", local_client_pause},
+    {"client|reply", local_client_reply},       {"client|setinfo", local_client_setinfo},
+    {"client|setname", local_client_setname},   {"client|unblock", local_client_unblock},
+    {"client|unpause", local_client_unpause},   {0},
+};

@@ -1,7 +1,7 @@
 /* CLUSTER: the view that Redis Cluster's clients and tools have of a cluster. A node is the master
  * of the slots of the groups it leads, and a replica of the others; what clients send to the wrong
  * node is forwarded, so an old map costs a hop and no error. */
-#include "node/internal.h"
+#include "node/local.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "ring/slot.h"
@@ -98,15 +98,15 @@ static void count_lost(void *ctx, struct group *g, int lo, int hi)
     lost[1] += (uint32_t)(hi - lo + 1);
 }
 
-static void cluster_info(struct node *n, struct reply *out)
+static void cluster_info(struct local *l)
 {
     struct buf text = {0};
     uint32_t lost[2] = {0}, nodes = 0, masters = 0; /* lost: groups, slots */
-    size_t groups = ranges_of(n, false, 0, count_lost, lost);
+    size_t groups = ranges_of(l->n, false, 0, count_lost, lost);
     int assigned = groups ? SLOT_COUNT : 0;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
-        nodes += is_shown(n, i);
-        masters += is_shown(n, i) && ranges_of(n, true, i, NULL, NULL);
+    for (uint16_t i = 1; i <= l->n->node_max; i++) {
+        nodes += is_shown(l->n, i);
+        masters += is_shown(l->n, i) && ranges_of(l->n, true, i, NULL, NULL);
     }
     buf_printf(&text,
                "cluster_enabled:%d\r\ncluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_"
@@ -118,9 +118,9 @@ static void cluster_info(struct node *n, struct reply *out)
         "cluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%llu\r\ncluster_my_"
         "epoch:%llu\r\ncluster_groups:%zu\r\ncluster_groups_without_leader:%u\r\n",
         nodes, masters,
-        (unsigned long long)(n->ring.epoch > n->node_max ? n->ring.epoch : n->node_max),
-        (unsigned long long)n->identity.node, groups, lost[0]);
-    reply_verbatim(out, buf_bytes(&text));
+        (unsigned long long)(l->n->ring.epoch > l->n->node_max ? l->n->ring.epoch : l->n->node_max),
+        (unsigned long long)l->n->identity.node, groups, lost[0]);
+    reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
 
@@ -176,18 +176,18 @@ static void slots_range(void *ctx, struct group *g, int lo, int hi)
     s->count++;
 }
 
-static void cluster_slots(struct node *n, struct reply *out)
+static void cluster_slots(struct local *l)
 {
-    struct slots s = {.out = {&s.text, out->version}};
-    if (n->config.redirect) {
-        s.seen = mem_zalloc(n->node_max + 1U);
+    struct slots s = {.out = {&s.text, l->out->version}};
+    if (l->n->config.redirect) {
+        s.seen = mem_zalloc(l->n->node_max + 1U);
         s.leaders = true;
-        ranges_of(n, false, 0, slots_range, &s);
+        ranges_of(l->n, false, 0, slots_range, &s);
         s.leaders = false;
     }
-    ranges_of(n, false, 0, slots_range, &s);
-    reply_array(out, s.count);
-    buf_append_bytes(out->out, buf_bytes(&s.text));
+    ranges_of(l->n, false, 0, slots_range, &s);
+    reply_array(l->out, s.count);
+    buf_append_bytes(l->out->out, buf_bytes(&s.text));
     buf_deinit(&s.text);
     mem_free(s.seen);
 }
@@ -211,12 +211,12 @@ static void cluster_node_line(struct node *n, uint16_t id, struct buf *text)
     buf_append_bytes(text, BYTES("\n"));
 }
 
-static void cluster_nodes(struct node *n, struct reply *out)
+static void cluster_nodes(struct local *l)
 {
     struct buf text = {0};
-    for (uint16_t id = 1; id <= n->node_max; id++)
-        if (is_shown(n, id)) cluster_node_line(n, id, &text);
-    reply_verbatim(out, buf_bytes(&text));
+    for (uint16_t id = 1; id <= l->n->node_max; id++)
+        if (is_shown(l->n, id)) cluster_node_line(l->n, id, &text);
+    reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
 
@@ -240,41 +240,43 @@ static void shard_node(struct node *n, uint16_t id, bool master, struct reply *o
     reply_bulk_str(out, "health"), reply_bulk_str(out, p.up ? "online" : "fail");
 }
 
-static void cluster_shards(struct node *n, struct reply *out)
+static void cluster_shards(struct local *l)
 {
     size_t count = 0;
-    for (uint16_t id = 1; id <= n->node_max; id++) count += is_shown(n, id);
-    reply_array(out, count);
-    for (uint16_t id = 1; id <= n->node_max; id++) {
-        if (!is_shown(n, id)) continue;
-        reply_map(out, 2);
-        reply_bulk_str(out, "slots");
-        reply_array(out, 2 * ranges_of(n, true, id, NULL, NULL));
-        ranges_of(n, true, id, range_pair, out);
-        reply_bulk_str(out, "nodes");
-        reply_array(out, 1);
-        shard_node(n, id, true, out);
+    for (uint16_t id = 1; id <= l->n->node_max; id++) count += is_shown(l->n, id);
+    reply_array(l->out, count);
+    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+        if (!is_shown(l->n, id)) continue;
+        reply_map(l->out, 2);
+        reply_bulk_str(l->out, "slots");
+        reply_array(l->out, 2 * ranges_of(l->n, true, id, NULL, NULL));
+        ranges_of(l->n, true, id, range_pair, l->out);
+        reply_bulk_str(l->out, "nodes");
+        reply_array(l->out, 1);
+        shard_node(l->n, id, true, l->out);
     }
 }
 
-static void cluster_links(struct node *n, struct reply *out)
+static void cluster_links(struct local *l)
 {
     size_t count = 0;
-    for (uint16_t id = 1; id <= n->node_max; id++)
-        if (n->peers[id]) count += (n->peers[id]->out != NULL) + (n->peers[id]->in != NULL);
-    reply_array(out, count);
-    for (uint16_t id = 1; id <= n->node_max; id++) {
-        for (int to = 0; n->peers[id] && to < 2; to++) {
-            struct io_conn *c = to ? n->peers[id]->out : n->peers[id]->in;
+    for (uint16_t id = 1; id <= l->n->node_max; id++)
+        if (l->n->peers[id])
+            count += (l->n->peers[id]->out != NULL) + (l->n->peers[id]->in != NULL);
+    reply_array(l->out, count);
+    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+        for (int to = 0; l->n->peers[id] && to < 2; to++) {
+            struct io_conn *c = to ? l->n->peers[id]->out : l->n->peers[id]->in;
             if (!c) continue;
-            struct place p = place_of(n, id);
-            reply_map(out, 6);
-            reply_bulk_str(out, "direction"), reply_bulk_str(out, to ? "to" : "from");
-            reply_bulk_str(out, "node"), reply_bulk_str(out, p.id);
-            reply_bulk_str(out, "create-time"), reply_i64(out, 0);
-            reply_bulk_str(out, "events"), reply_bulk_str(out, "rw");
-            reply_bulk_str(out, "send-buffer-allocated"), reply_i64(out, (int64_t)c->out.capacity);
-            reply_bulk_str(out, "send-buffer-used"), reply_i64(out, (int64_t)c->out.size);
+            struct place p = place_of(l->n, id);
+            reply_map(l->out, 6);
+            reply_bulk_str(l->out, "direction"), reply_bulk_str(l->out, to ? "to" : "from");
+            reply_bulk_str(l->out, "node"), reply_bulk_str(l->out, p.id);
+            reply_bulk_str(l->out, "create-time"), reply_i64(l->out, 0);
+            reply_bulk_str(l->out, "events"), reply_bulk_str(l->out, "rw");
+            reply_bulk_str(l->out, "send-buffer-allocated"),
+                reply_i64(l->out, (int64_t)c->out.capacity);
+            reply_bulk_str(l->out, "send-buffer-used"), reply_i64(l->out, (int64_t)c->out.size);
         }
     }
 }
@@ -301,28 +303,28 @@ static bool follows(struct node *n, uint16_t id, uint16_t master)
     return false;
 }
 
-static void cluster_replicas(struct node *n, struct bytes name, struct reply *out)
+static void cluster_replicas(struct local *l)
 {
     struct buf text = {0};
     size_t count = 0;
-    uint16_t master = node_named(n, name, out);
+    uint16_t master = node_named(l->n, l->a->v[2], l->out);
     if (!master) return;
-    for (uint16_t id = 1; id <= n->node_max; id++)
-        count += is_shown(n, id) && follows(n, id, master);
-    reply_array(out, count);
-    for (uint16_t id = 1; id <= n->node_max; id++) {
-        if (!is_shown(n, id) || !follows(n, id, master)) continue;
+    for (uint16_t id = 1; id <= l->n->node_max; id++)
+        count += is_shown(l->n, id) && follows(l->n, id, master);
+    reply_array(l->out, count);
+    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+        if (!is_shown(l->n, id) || !follows(l->n, id, master)) continue;
         buf_clear(&text);
-        cluster_node_line(n, id, &text);
-        reply_bulk(out, bytes_of(text.data, text.size - 1));
+        cluster_node_line(l->n, id, &text);
+        reply_bulk(l->out, bytes_of(text.data, text.size - 1));
     }
     buf_deinit(&text);
 }
 
-static void cluster_failures(struct node *n, struct bytes name, struct reply *out)
+static void cluster_failures(struct local *l)
 {
-    uint16_t id = node_named(n, name, out);
-    if (id) reply_i64(out, !ring_node_heard(n, id));
+    uint16_t id = node_named(l->n, l->a->v[2], l->out);
+    if (id) reply_i64(l->out, !ring_node_heard(l->n, id));
 }
 
 /* ---- what changes a Redis Cluster ---- */
@@ -331,69 +333,70 @@ static void cluster_failures(struct node *n, struct bytes name, struct reply *ou
     "slots belong to groups; `synod group split` cuts one in two, `synod group move` moves a "     \
     "replica of one"
 
-static const struct {
-    const char *name, *text;
-} refused[] = {
-    {"addslots", TEXT_SLOTS},
-    {"addslotsrange", TEXT_SLOTS},
-    {"delslots", TEXT_SLOTS},
-    {"delslotsrange", TEXT_SLOTS},
-    {"setslot", TEXT_SLOTS},
-    {"flushslots", TEXT_SLOTS},
-    {"failover", "groups fail over by themselves; `synod group transfer GROUP NODE` hands the "
-                 "leadership of one over"},
-    {"meet", "a node joins by itself: start it with `synod server --data DIR --join HOST:PORT`, "
-             "the peer address of any node"},
-    {"replicate", "replicas are placed by themselves; `synod group move GROUP FROM TO` moves one"},
-    {"set-config-epoch", "the epoch is the cluster map's, and grows with each change by itself"},
-};
-
-static void cluster_refused(struct node *n, const char *name, const struct cmd_args *a,
-                            struct reply *out)
+static void cluster_refused(struct local *l)
 {
-    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
-        if (strcmp(refused[i].name, name) != 0) continue;
-        reply_errorf(out, "ERR %s", refused[i].text);
-        return;
-    }
-    bool forget = strcmp(name, "forget") == 0;
-    uint16_t id = forget ? node_named(n, a->v[2], out) : n->identity.node;
-    if (!id) return;
-    reply_errorf(out,
+    reply_errorf(l->out, "ERR %s", l->row->text);
+}
+
+/* what: the argument that names the node; 0: this one. */
+static void cluster_leave(struct local *l)
+{
+    uint16_t id =
+        l->row->what ? node_named(l->n, l->a->v[l->row->what], l->out) : l->n->identity.node;
+    if (!id && l->row->what) return;
+    reply_errorf(l->out,
                  "ERR a node leaves in two steps: `synod node drain %u`, and once it is empty "
                  "`synod node remove %u`",
                  id, id);
 }
 
-void cluster_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct reply *out)
+static void cluster_myid(struct local *l)
 {
-    struct node *n = c->node;
-    const char *name = cmd->name;
-    char epoch[32];
-    if (!strcmp(name, "info"))
-        cluster_info(n, out);
-    else if (!strcmp(name, "myid") || !strcmp(name, "myshardid"))
-        reply_bulk_str(out, place_of(n, n->identity.node).id);
-    else if (!strcmp(name, "slots"))
-        cluster_slots(n, out);
-    else if (!strcmp(name, "shards"))
-        cluster_shards(n, out);
-    else if (!strcmp(name, "nodes"))
-        cluster_nodes(n, out);
-    else if (!strcmp(name, "keyslot"))
-        reply_i64(out, slot_of(a->v[2]));
-    else if (!strcmp(name, "links"))
-        cluster_links(n, out);
-    else if (!strcmp(name, "replicas") || !strcmp(name, "slaves"))
-        cluster_replicas(n, a->v[2], out);
-    else if (!strcmp(name, "count-failure-reports"))
-        cluster_failures(n, a->v[2], out);
-    else if (!strcmp(name, "saveconfig"))
-        reply_ok(out);
-    else if (!strcmp(name, "bumpepoch"))
-        snprintf(epoch, sizeof epoch, "STILL %llu", (unsigned long long)n->ring.epoch),
-            reply_simple(out, epoch);
-    else
-        cluster_refused(n, name, a, out);
+    reply_bulk_str(l->out, place_of(l->n, l->n->identity.node).id);
 }
+
+static void cluster_keyslot(struct local *l)
+{
+    reply_i64(l->out, slot_of(l->a->v[2]));
+}
+
+static void cluster_epoch(struct local *l)
+{
+    char epoch[32];
+    snprintf(epoch, sizeof epoch, "STILL %llu", (unsigned long long)l->n->ring.epoch);
+    reply_simple(l->out, epoch);
+}
+
+const struct local_row cluster_locals[] = {
+    {"cluster|info", cluster_info},
+    {"cluster|slots", cluster_slots},
+    {"cluster|shards", cluster_shards},
+    {"cluster|nodes", cluster_nodes},
+    {"cluster|links", cluster_links},
+    {"cluster|replicas", cluster_replicas},
+    {"cluster|slaves", cluster_replicas},
+    {"cluster|count-failure-reports", cluster_failures},
+    {"cluster|myid", cluster_myid},
+    {"cluster|myshardid", cluster_myid},
+    {"cluster|keyslot", cluster_keyslot},
+    {"cluster|bumpepoch", cluster_epoch},
+    {"cluster|reset", cluster_leave},
+    {"cluster|forget", cluster_leave, 2},
+    {"cluster|addslots", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|addslotsrange", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|delslots", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|delslotsrange", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|setslot", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|flushslots", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|failover", cluster_refused,
+     .text = "groups fail over by themselves; `synod group transfer GROUP NODE` hands the "
+             "leadership of one over"},
+    {"cluster|meet", cluster_refused,
+     .text = "a node joins by itself: start it with `synod server --data DIR --join HOST:PORT`, "
+             "the peer address of any node"},
+    {"cluster|replicate", cluster_refused,
+     .text = "replicas are placed by themselves; `synod group move GROUP FROM TO` moves one"},
+    {"cluster|set-config-epoch", cluster_refused,
+     .text = "the epoch is the cluster map's, and grows with each change by itself"},
+    {0},
+};

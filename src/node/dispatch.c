@@ -112,7 +112,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         if (waits) c->barrier = r;
         return;
     }
-    if (cmd->fn == once_run) {
+    if (cmd->kind == CMD_IS_ONCE) {
         dispatch_kept(c, cmd, a, g, slot);
         return;
     }
@@ -178,7 +178,7 @@ static enum slot_found slot_named(const struct command *cmd, const struct cmd_ar
                                   int32_t *slot)
 {
     int64_t v;
-    bool cursor = cmd->spread == CMD_SPREAD_CURSOR, transaction = cmd->fn == multi_exec;
+    bool cursor = cmd->spread == CMD_SPREAD_CURSOR, transaction = cmd->kind == CMD_IS_BATCH;
     if (!cursor && (transaction || !(cmd->parent && cmd->first == 0))) return SLOT_NONE;
     if (!bytes_to_i64(a->v[cursor ? 1 : 2], &v) || v < 0) return SLOT_BAD;
     if (cursor) v >>= SCAN_HASH_BITS;
@@ -190,7 +190,7 @@ static enum slot_found slot_named(const struct command *cmd, const struct cmd_ar
 /* Its keys; of a transaction those of all its commands, and those that are watched. */
 static bool keys_of(const struct command *cmd, const struct cmd_args *a, struct keys_at *k)
 {
-    if (cmd->fn != multi_exec) return cmd->first && command_keys(cmd, a, keys_each, k);
+    if (cmd->kind != CMD_IS_BATCH) return cmd->first && command_keys(cmd, a, keys_each, k);
     multi_keys(a, keys_each, k);
     return multi_watched_keys(a->v[2], keys_each, k);
 }
@@ -286,16 +286,6 @@ static bool queue_moved(struct client *c, const struct command *cmd, const struc
     return true;
 }
 
-/* Answered, and a transaction ends or will not be done: true. */
-static bool is_miscounted(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                          struct reply *out)
-{
-    if (multi_ends_badly(c, cmd, a, out)) return true;
-    if (command_check_arity(cmd, a, out)) return false;
-    multi_break(c);
-    return true;
-}
-
 /* Most clients ask the same thing again and again. */
 static const struct command *find_command(const struct command *last, const struct cmd_args *a)
 {
@@ -303,48 +293,79 @@ static const struct command *find_command(const struct command *last, const stru
     return plain && bytes_equal_nocase(a->v[0], last->name) ? last : command_find(a, NULL);
 }
 
-void request_dispatch(struct client *c)
+static bool is_admitted(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                        struct reply *out)
 {
     struct node *n = c->node;
-    struct cmd_args a = {c->args.v, c->args.count};
+    struct gate gate = {.unjoined = !n->group_count};
+    if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
+    if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
+    if (!gate_admits(&gate, cmd, a, out)) return false;
+    if (cmd->flags & (CMD_LOCAL | CMD_SYSTEM) || budget_left(n)) return true;
+    n->stats.refused_memory++;
+    reply_error(out, TEXT_MEMORY);
+    return false;
+}
+
+/* CLIENT PAUSE. True: the client is stalled until that is over. */
+static bool is_held_back(struct client *c, const struct command *cmd)
+{
+    struct node *n = c->node;
+    bool exec = cmd->kind == CMD_IS_EXEC;
+    if (n->now >= n->hold_until || cmd->flags & CMD_NOPAUSE) return false;
+    if (multi_count(c) >= 0 && !exec) return false; /* it is only queued */
+    if (!n->holds_all && !((exec ? multi_flags(c) : cmd->flags) & CMD_WRITE)) return false;
+    c->stalled = c->held_back = true;
+    n->held_back++;
+    return true;
+}
+
+/* Its reply is in `out`, or it has added an answer that waits. */
+static void carry_out(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                      bool queues, struct reply *out)
+{
+    c->last_command = cmd;
+    if (queues) {
+        if (!queue_moved(c, cmd, a)) multi_queue(c, cmd, a, out);
+    } else if (cmd->flags & CMD_LOCAL) {
+        io_doing(c->node->io, cmd->name, UINT32_MAX);
+        local_command(c, cmd, a, out);
+    } else if (c->session) {
+        session_command(c, cmd, a, out);
+    } else if (cmd->spread != CMD_SPREAD_NONE) {
+        request_spread(c, cmd, a);
+    } else {
+        dispatch_keyed(c, cmd, a, false, out);
+    }
+}
+
+bool request_dispatch(struct client *c)
+{
+    struct cmd_args a = {c->args.v, c->args.count}, rest;
     struct reply out = {&c->held, c->version};
     size_t before = c->held.size;
-    const struct command *cmd = find_command(c->last_command, &a);
     uint32_t answers = c->answer_count;
+    const struct command *cmd = find_command(c->last_command, &a),
+                         *inner = gate_inner(cmd, &a, &rest);
+    bool exec = inner && inner->kind == CMD_IS_EXEC;
+    enum script_resolved how = SCRIPT_ANSWERED;
 
-    n->stats.commands++;
-    c->commands++;
     c->last_command = NULL;
-    if (!cmd || (cmd->flags & CMD_INTERNAL)) {
-        command_unknown(&a, &out);
+    if (!(exec && multi_ends_badly(c, &rest, &out)) && is_admitted(c, cmd, &a, &out))
+        how = is_held_back(c, inner) ? SCRIPT_STALL : script_resolve(c, inner, &rest, &out);
+    if (how == SCRIPT_STALL) return false;
+    c->node->stats.commands++;
+    c->commands++;
+    if (how == SCRIPT_GO) {
+        if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL); /* EVAL by now */
+        carry_out(c, cmd, &a,
+                  c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);
+    } else {
+        script_settled(c);
         multi_break(c);
-    } else if (!n->group_count && !(cmd->flags & CMD_LOCAL)) {
-        reply_error(&out, TEXT_NOT_JOINED);
-        multi_break(c);
-    } else if (!(cmd->flags & (CMD_LOCAL | CMD_SYSTEM)) && !budget_left(n)) {
-        n->stats.refused_memory++;
-        reply_error(&out, TEXT_MEMORY);
-        multi_break(c);
-    } else if (!is_miscounted(c, cmd, &a, &out)) {
-        c->last_command = cmd;
-        if (c->session && session_command(c, cmd, &a, &out)) {
-            if (c->answer_count != answers) return; /* it became a request */
-        } else if (c->multi && multi_queues(c, cmd) && !request_traces_exec(&a)) {
-            if (queue_moved(c, cmd, &a)) return;
-            multi_queue(c, cmd, &a, &out);
-        } else if (cmd->flags & CMD_LOCAL) {
-            io_doing(n->io, cmd->name, UINT32_MAX);
-            local_command(c, cmd, &a, &out);
-            if (c->answer_count != answers) return; /* it became a request */
-        } else if (cmd->spread != CMD_SPREAD_NONE) {
-            request_spread(c, cmd, &a);
-            return;
-        } else {
-            dispatch_keyed(c, cmd, &a, false, &out);
-            if (c->answer_count != answers) return;
-        }
     }
-    client_answer(c, HOLD_NONE, before);
+    if (c->answer_count == answers) client_answer(c, HOLD_NONE, before);
+    return true;
 }
 
 /* ---- commands with a life of their own ---- */
@@ -361,32 +382,14 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
     c->barrier = r;
 }
 
-bool request_traces_exec(const struct cmd_args *a)
-{
-    return a->count >= 2 && bytes_equal_nocase(a->v[0], "trace") &&
-           bytes_equal_nocase(a->v[1], "exec");
-}
-
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     struct cmd_args inner = {a->v + 1, a->count - 1};
     const struct command *cmd = command_find(&inner, NULL);
-    if (!cmd || cmd->flags & CMD_INTERNAL) {
-        command_unknown(&inner, out);
-        return;
-    }
-    if (request_traces_exec(a)) {
-        if (!multi_ends_badly(c, cmd, &inner, out)) multi_end_exec(c, true, (struct bytes){0}, out);
-        return;
-    }
-    if (!command_check_arity(cmd, &inner, out)) return;
-    if (!cmd->fn || cmd->spread != CMD_SPREAD_NONE || cmd->first == 0) {
-        reply_error(
-            out,
-            "ERR TRACE follows one command on keys; this one has none, or concerns all groups");
-        return;
-    }
-    dispatch_keyed(c, cmd, &inner, true, out);
+    if (cmd->kind == CMD_IS_EXEC)
+        multi_end_exec(c, true, (struct bytes){0}, out);
+    else
+        dispatch_keyed(c, cmd, &inner, true, out);
 }
 
 void dispatch_traced(struct client *c, const struct command *cmd, const struct cmd_args *a,

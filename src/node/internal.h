@@ -47,6 +47,7 @@
 #include "node/wire.h"
 #include "paxos/lease.h"
 #include "paxos/msg.h"
+#include "redis/gate.h"
 #include "redis/resp.h"
 #include "ring/ring.h"
 #include "script/engine.h"
@@ -624,6 +625,7 @@ struct node {
     } memory;                     /* budget.c */
     struct list traces;           /* TRACE commands under way (trace.c) */
     struct scripts scripts;
+    const struct local_row **locals; /* [command_index]: who answers it, if this node does */
     struct scrub *scrub;
     struct forgets *forgets; /* that are over everywhere (txn_forget.c) */
     struct list txns;    /* transactions over groups that clients of this node wait for (txn.c) */
@@ -950,7 +952,8 @@ struct client *client_by_id(struct node *n, uint64_t id);
 void client_begins_again(struct client *c, const struct request *r);
 
 /* request.c */
-void request_dispatch(struct client *c); /* c->args is a whole command */
+/* c->args is a whole command. False: the client is stalled, and it comes again. */
+bool request_dispatch(struct client *c);
 void request_remote(struct peer *p, struct io_conn *conn, const struct wire_command *w,
                     struct value *frame);
 void request_replied(struct peer *p, const struct wire_reply *w);
@@ -972,12 +975,9 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
 struct request *request_wait_replicas(struct client *c, const struct command *cmd,
                                       const struct cmd_args *a, uint64_t timeout_ms);
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out);
-/* TRACE's own: is it TRACE EXEC? It ends a MULTI, and is not queued. */
-bool request_traces_exec(const struct cmd_args *a);
 #define TEXT_NOT_DONE                                                                              \
     "TRYAGAIN the leadership of the group moved before this was done; nothing was changed, send "  \
     "it again"
-#define TEXT_NOT_JOINED "CLUSTERDOWN this node has not joined its cluster yet; see its log"
 #define TEXT_UNKNOWN                                                                               \
     "UNKNOWN the leader was lost before the outcome was known; the write may or may not have "     \
     "been done"
@@ -993,15 +993,11 @@ void block_written_all(struct group *g);
 /* multi.c */
 void multi_free(struct client *c);
 int64_t multi_count(const struct client *c); /* commands queued; -1: not in a transaction */
-bool multi_queues(const struct client *c, const struct command *cmd);
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
                  struct reply *out);
 void multi_break(struct client *c); /* a command was refused: if in a transaction, it is too */
 /* EXEC with arguments: true, and answered as Redis does. */
-bool multi_ends_badly(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      struct reply *out);
-/* Has it a place in a transaction? Else answers the error. */
-bool multi_may_queue(const struct command *cmd, struct reply *out);
+bool multi_ends_badly(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_begin(struct client *c, struct reply *out);
 /* traced: TRACE's. token: empty, or IDEMPOTENT's. */
 void multi_end_exec(struct client *c, bool traced, struct bytes token, struct reply *out);
@@ -1015,8 +1011,9 @@ void multi_note_key(struct group *g, struct bytes key);
 
 /* session.c: BEGIN ... COMMIT */
 void session_begin(struct client *c, const struct cmd_args *a, struct reply *out);
-/* Answered, or made a request of: true. False: it is done as outside of a transaction. */
-bool session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
+bool session_reads_only(const struct client *c);
+/* One on keys: answered, or made a request of. */
+void session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                      struct reply *out);
 /* Answers, or makes a request of it. token: empty, or IDEMPOTENT's. */
 void session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -1040,13 +1037,16 @@ void once_ask(struct client *c, const struct cmd_args *a, struct reply *out);
 /* script.c */
 void script_init(struct node *n);
 void script_deinit(struct node *n);
-/* Puts a script's or a library's code into the command in c->args, if it names any. */
+/* Puts a script's or a library's code into the command, if it names any. */
 enum script_resolved {
     SCRIPT_GO,
     SCRIPT_STALL,   /* the client is stalled: the command stays unread, and comes again */
     SCRIPT_ANSWERED /* an error */
 };
-enum script_resolved script_resolve(struct client *c);
+enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a,
+                                    struct reply *out);
+/* Its command does not come again: what was fetched for it is for no other. */
+void script_settled(struct client *c);
 void script_client_gone(struct client *c);
 /* restore.c: the same for RESTORE's payload. */
 enum script_resolved restore_resolve(struct client *c, struct bytes *payload);
@@ -1129,9 +1129,7 @@ uint32_t pins_of(const struct node *n, uint64_t cut);
 void opens_slow(struct node *n);
 void opens_free(struct node *n);
 
-/* snapshot.c: SNAPSHOT ... : becomes a request, or answers the error. */
-void snapshot_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      struct reply *out);
+/* snapshot.c */
 void snapshots_free(struct node *n);
 
 /* trace.c */
@@ -1157,10 +1155,9 @@ static inline bool tracing(const struct group *g)
  * answered later). */
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    struct reply *out);
+void locals_init(struct node *n);
 /* info.c, cluster.c, status.c */
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
-void cluster_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct reply *out);
 /* Do the cluster's clients take this node for the master of that group's slots? */
 bool cluster_is_master(const struct group *g);
 uint64_t info_memory_bytes(struct node *n); /* resident; 0: not known */

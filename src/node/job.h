@@ -125,8 +125,4 @@ bool jobs_turn(struct node *n);
 /* A command about jobs was evaluated at group 0, led here: there may be something new. */
 void jobs_look(struct node *n);
 
-/* job_command.c: becomes a request, or answers the error. */
-void job_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                 struct reply *out);
-
 #endif

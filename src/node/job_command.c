@@ -2,6 +2,7 @@
  * to know is in group 0, which is asked; who waits for an end asks again and again. */
 #include "base/mem.h"
 #include "node/job_internal.h"
+#include "node/local.h"
 #include "node/request.h"
 
 #include <inttypes.h>
@@ -22,10 +23,7 @@ enum call_what {
     CALL_LOG,
     CALL_WAIT,
     CALL_FORGET,
-    CALLS
 };
-static const char *const call_name[CALLS] = {"submit", "run",    "status", "list", "history",
-                                             "cancel", "result", "log",    "wait", "forget"};
 
 struct inquiry {
     struct list link; /* jobs->calls */
@@ -472,27 +470,35 @@ static bool get_timeout(const struct cmd_args *a, int64_t *ms, struct reply *out
     return false;
 }
 
-void job_command(struct client *client, const struct command *cmd, const struct cmd_args *a,
-                 struct reply *out)
+static void job_command(struct local *l)
 {
-    int what = 0;
+    int what = l->row->what;
     int64_t ms = 0;
-    if (!client->node->group_count || !client->node->taking_part) {
-        reply_error(out, TEXT_NOT_JOINED);
-        return;
-    }
-    while (what < CALLS && strcmp(cmd->name, call_name[what]) != 0) what++;
     if (what <= CALL_RUN) {
-        submit(client, cmd, a, (enum call_what)what, out);
+        submit(l->c, l->cmd, l->a, (enum call_what)what, l->out);
         return;
     }
-    if (what == CALL_WAIT && !get_timeout(a, &ms, out)) return;
-    struct inquiry *c = inquiry_new(client, cmd, a, (enum call_what)what);
+    if (what == CALL_WAIT && !get_timeout(l->a, &ms, l->out)) return;
+    struct inquiry *c = inquiry_new(l->c, l->cmd, l->a, (enum call_what)what);
     if (what == CALL_LIST || what == CALL_HISTORY) {
         jobs_ask(c->node, "synod|job-read", &BYTES("LIST"), 1, list_came, c);
         return;
     }
     if (ms) c->until = c->node->now + (uint64_t)ms * MS;
-    buf_append_bytes(&c->name, a->v[2]);
+    buf_append_bytes(&c->name, l->a->v[2]);
     ask_rows(c);
 }
+
+const struct local_row job_locals[] = {
+    {"job|submit", job_command, CALL_SUBMIT},
+    {"job|run", job_command, CALL_RUN},
+    {"job|status", job_command, CALL_STATUS},
+    {"job|list", job_command, CALL_LIST},
+    {"job|history", job_command, CALL_HISTORY},
+    {"job|cancel", job_command, CALL_CANCEL},
+    {"job|result", job_command, CALL_RESULT},
+    {"job|log", job_command, CALL_LOG},
+    {"job|wait", job_command, CALL_WAIT},
+    {"job|forget", job_command, CALL_FORGET},
+    {0},
+};

@@ -231,11 +231,6 @@ static void local_info(struct local *l)
     info_command(l->c, l->a, l->out);
 }
 
-static void local_cluster(struct local *l)
-{
-    cluster_command(l->c, l->cmd, l->a, l->out);
-}
-
 static void local_time(struct local *l)
 {
     int64_t ms = l->n->wall_ms; /* by which keys expire */
@@ -482,116 +477,105 @@ static void local_slowlog_reset(struct local *l)
 
 /* ---- dispatch ---- */
 
-static const struct {
-    const char *parent, *name;
-    void (*fn)(struct local *l);
-} locals[] = {
-    {NULL, "ping", local_ping},
-    {NULL, "asking", local_ok},
-    {NULL, "auth", local_auth},
-    {NULL, "begin", local_begin},
-    {NULL, "commit", local_commit},
-    {NULL, "discard", local_discard},
-    {NULL, "echo", local_echo},
-    {NULL, "exec", local_exec},
-    {NULL, "hello", local_hello},
-    {NULL, "idempotent", local_idempotent},
-    {NULL, "info", local_info},
-    {NULL, "lastsave", local_lastsave},
-    {NULL, "lolwut", local_lolwut},
-    {NULL, "multi", local_multi},
-    {NULL, "quit", local_quit},
-    {NULL, "readonly", local_readonly},
-    {NULL, "readwrite", local_readwrite},
-    {NULL, "reset", local_reset},
-    {NULL, "role", local_role},
-    {NULL, "rollback", local_rollback},
-    {NULL, "savepoint", local_savepoint},
-    {NULL, "select", local_select},
-    {NULL, "shutdown", local_shutdown},
-    {NULL, "time", local_time},
-    {NULL, "trace", local_trace},
-    {NULL, "unwatch", local_unwatch},
-    {NULL, "wait", local_wait},
-    {NULL, "waitaof", local_waitaof},
-    {NULL, "watch", local_watch},
-    {NULL, "command", local_command_family},
-    {"client", "getname", local_client_getname},
-    {"client", "id", local_client_id},
-    {"client", "info", local_client_info},
-    {"client", "kill", local_client_kill},
-    {"client", "list", local_client_list},
-    {"client", "no-evict", local_client_no_evict},
-    {"client", "no-touch", local_client_no_touch},
-    {"client", "pause", local_client_pause},
-    {"client", "reply", local_client_reply},
-    {"client", "setinfo", local_client_setinfo},
-    {"client", "setname", local_client_setname},
-    {"client", "unblock", local_client_unblock},
-    {"client", "unpause", local_client_unpause},
-    {"config", "get", local_config_get},
-    {"config", "resetstat", local_config_resetstat},
-    {"config", "rewrite", local_config_rewrite},
-    {"config", "set", local_config_set},
-    {"debug", "digest", local_debug_digest},
-    {"debug", "protocol", local_debug_protocol},
-    {"debug", "quicklist-packed-threshold", local_ok},
-    {"debug", "loadaof", local_ok},
-    {"debug", "reload", local_ok},
-    {"debug", "set-active-expire", local_ok},
-    {"debug", "set-disable-deny-scripts", local_ok},
-    {"debug", "sleep", local_debug_sleep},
-    {"latency", "doctor", local_latency_doctor},
-    {"latency", "histogram", local_latency_histogram},
-    {"latency", "history", local_empty_array},
-    {"latency", "latest", local_empty_array},
-    {"latency", "reset", local_zero},
-    {"memory", "doctor", local_memory_doctor},
-    {"memory", "stats", local_memory_stats},
-    {"function", "kill", local_script_kill},
-    {"script", "kill", local_script_kill},
-    {"slowlog", "get", local_slowlog_get},
-    {"slowlog", "len", local_slowlog_len},
-    {"slowlog", "reset", local_slowlog_reset},
-    {"synod", "digest", local_synod_digest},
-    {"synod", "rebuild", local_synod_rebuild},
-    {"synod", "plan", local_synod_plan},
-    {"synod", "status", local_synod_status},
-    {"txn", "list", local_txn_list},
-    {"txn", "status", local_txn_status},
+static const struct local_row locals[] = {
+    {"ping", local_ping},
+    {"asking", local_ok},
+    {"auth", local_auth},
+    {"begin", local_begin},
+    {"commit", local_commit},
+    {"discard", local_discard},
+    {"echo", local_echo},
+    {"exec", local_exec},
+    {"hello", local_hello},
+    {"idempotent", local_idempotent},
+    {"info", local_info},
+    {"lastsave", local_lastsave},
+    {"lolwut", local_lolwut},
+    {"multi", local_multi},
+    {"quit", local_quit},
+    {"readonly", local_readonly},
+    {"readwrite", local_readwrite},
+    {"reset", local_reset},
+    {"role", local_role},
+    {"rollback", local_rollback},
+    {"savepoint", local_savepoint},
+    {"select", local_select},
+    {"shutdown", local_shutdown},
+    {"time", local_time},
+    {"trace", local_trace},
+    {"unwatch", local_unwatch},
+    {"wait", local_wait},
+    {"waitaof", local_waitaof},
+    {"watch", local_watch},
+    {"command", local_command_family},
+    {"cluster|saveconfig", local_ok},
+    {"config|resetstat", local_config_resetstat},
+    {"debug|digest", local_debug_digest},
+    {"debug|protocol", local_debug_protocol},
+    {"debug|quicklist-packed-threshold", local_ok},
+    {"debug|loadaof", local_ok},
+    {"debug|reload", local_ok},
+    {"debug|set-active-expire", local_ok},
+    {"debug|set-disable-deny-scripts", local_ok},
+    {"debug|sleep", local_debug_sleep},
+    {"latency|doctor", local_latency_doctor},
+    {"latency|histogram", local_latency_histogram},
+    {"latency|history", local_empty_array},
+    {"latency|latest", local_empty_array},
+    {"latency|reset", local_zero},
+    {"memory|doctor", local_memory_doctor},
+    {"memory|stats", local_memory_stats},
+    {"function|kill", local_script_kill},
+    {"script|kill", local_script_kill},
+    {"slowlog|get", local_slowlog_get},
+    {"slowlog|len", local_slowlog_len},
+    {"slowlog|reset", local_slowlog_reset},
+    {"synod|digest", local_synod_digest},
+    {"synod|rebuild", local_synod_rebuild},
+    {"synod|plan", local_synod_plan},
+    {"synod|status", local_synod_status},
+    {"txn|list", local_txn_list},
+    {"txn|status", local_txn_status},
+    {"command|count", local_command_family},
+    {"command|docs", local_command_family},
+    {"command|getkeys", local_command_family},
+    {"command|getkeysandflags", local_command_family},
+    {"command|info", local_command_family},
+    {"command|list", local_command_family},
+    {0},
 };
+
+static void bind_row(struct node *n, const char *name, const struct local_row *row)
+{
+    const struct command *cmd = command_named(name);
+    ASSERT(cmd && cmd->flags & CMD_LOCAL);
+    n->locals[command_index(cmd)] = row;
+}
+
+static void bind_help(void *ctx, const struct command *cmd)
+{
+    static const struct local_row help = {"help", local_help};
+    char name[COMMAND_NAME_MAX];
+    if (!(cmd->flags & CMD_CONTAINER)) return;
+    snprintf(name, sizeof name, "%s|help", cmd->name);
+    cmd = command_named(name);
+    if (cmd && cmd->flags & CMD_LOCAL) bind_row(ctx, name, &help);
+}
+
+void locals_init(struct node *n)
+{
+    const struct local_row *all[] = {locals,        client_locals, cluster_locals,
+                                     config_locals, job_locals,    snapshot_locals};
+    n->locals = mem_zalloc(command_rows() * sizeof *n->locals);
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++)
+        for (const struct local_row *row = all[i]; row->name; row++) bind_row(n, row->name, row);
+    (void)command_children(NULL, bind_help, n);
+}
 
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    struct reply *out)
 {
-    struct local l = {c, c->node, cmd, a, out};
-    if (cmd->parent && strcmp(cmd->name, "help") == 0) {
-        local_help(&l);
-        return;
-    }
-    if (cmd->parent && strcmp(cmd->parent, "command") == 0) {
-        local_command_family(&l);
-        return;
-    }
-    if (cmd->parent && strcmp(cmd->parent, "snapshot") == 0) {
-        snapshot_command(c, cmd, a, out);
-        return;
-    }
-    if (cmd->parent && strcmp(cmd->parent, "job") == 0) {
-        job_command(c, cmd, a, out);
-        return;
-    }
-    if (cmd->parent && strcmp(cmd->parent, "cluster") == 0) {
-        local_cluster(&l);
-        return;
-    }
-    for (size_t i = 0; i < sizeof locals / sizeof *locals; i++) {
-        bool same_parent = cmd->parent && locals[i].parent
-                               ? strcmp(cmd->parent, locals[i].parent) == 0
-                               : cmd->parent == locals[i].parent;
-        if (!same_parent || strcmp(cmd->name, locals[i].name) != 0) continue;
-        locals[i].fn(&l);
-        return;
-    }
-    reply_errorf(out, "ERR '%s' is not served by this version", cmd->name);
+    const struct local_row *row = c->node->locals[command_index(cmd)];
+    ASSERT(row); /* tests/node/test_clients.c asks every one */
+    row->fn(&(struct local){c, c->node, cmd, a, out, row});
 }

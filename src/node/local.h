@@ -12,6 +12,7 @@ struct local {
     const struct command *cmd;
     const struct cmd_args *a;
     struct reply *out;
+    const struct local_row *row;
 };
 
 static inline bool arg_is(const struct local *l, uint32_t i, const char *word)
@@ -36,9 +37,14 @@ static inline bool word_is_plain(struct bytes s)
 
 typedef void local_fn(struct local *l);
 
-local_fn local_client_getname, local_client_id, local_client_info, local_client_kill,
-    local_client_list, local_client_no_evict, local_client_no_touch, local_client_reply,
-    local_client_pause, local_client_unblock, local_client_unpause, local_client_setinfo,
-    local_client_setname, local_config_get, local_config_rewrite, local_config_set;
+/* Who answers a row of the command table that is CMD_LOCAL. A list ends with {0}. */
+struct local_row {
+    const char *name; /* in full: "client|id" */
+    local_fn *fn;
+    int what;         /* for a function that serves several rows, */
+    const char *text; /* ... or this */
+};
+extern const struct local_row client_locals[], cluster_locals[], config_locals[], job_locals[],
+    snapshot_locals[];
 
 #endif

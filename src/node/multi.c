@@ -51,47 +51,9 @@ int64_t multi_count(const struct client *c)
 
 /* ---- queueing ---- */
 
-static bool is_one_of(const struct command *cmd, const char *const *names, size_t count)
-{
-    char name[COMMAND_NAME_MAX];
-    command_full_name(cmd, name);
-    for (size_t i = 0; i < count; i++)
-        if (strcmp(name, names[i]) == 0) return true;
-    return false;
-}
-
-/* Those that are done at once, in a transaction too. */
-bool multi_queues(const struct client *c, const struct command *cmd)
-{
-    static const char *const now[] = {"exec", "discard", "multi",     "watch",
-                                      "quit", "reset",   "idempotent"};
-    return c->multi && c->multi->on && !is_one_of(cmd, now, sizeof now / sizeof *now);
-}
-
 void multi_break(struct client *c)
 {
     if (c->multi && c->multi->on) c->multi->broken = true;
-}
-
-/* What the node answers itself it must answer at once: a reply that comes later would stand beside
- * EXEC's, and all later ones go to the wrong requests. */
-bool multi_may_queue(const struct command *cmd, struct reply *out)
-{
-    static const char *const slow[] = {"wait",         "waitaof",  "trace",     "debug|sleep",
-                                       "client|reply", "hello",    "shutdown",  "begin",
-                                       "commit",       "rollback", "savepoint", "txn|status"};
-    bool local = cmd->flags & CMD_LOCAL;
-    bool later =
-        cmd->parent && (strcmp(cmd->parent, "snapshot") == 0 || strcmp(cmd->parent, "job") == 0);
-    if (local ? !later && !is_one_of(cmd, slow, sizeof slow / sizeof *slow) : multi_takes(cmd))
-        return true;
-    if (local || cmd->flags & CMD_SYSTEM)
-        reply_error(out, "ERR Command not allowed inside a transaction");
-    else
-        reply_errorf(out,
-                     "ERR '%s' has no key: it is not allowed inside a transaction in this version",
-                     cmd->name);
-    return false;
 }
 
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -99,10 +61,6 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 {
     struct multi *m = c->multi;
     struct buf item = {0};
-    if (!multi_may_queue(cmd, out)) {
-        m->broken = true;
-        return;
-    }
     multi_put_command(&item, a);
     bool fits = m->count < COUNT_MAX && m->items.size + item.size <= ITEMS_MAX;
     if (fits) {
@@ -129,10 +87,9 @@ static void multi_end(struct multi *m)
     buf_deinit(&m->watches);
 }
 
-bool multi_ends_badly(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      struct reply *out)
+bool multi_ends_badly(struct client *c, const struct cmd_args *a, struct reply *out)
 {
-    if (a->count == 1 || cmd->arity != 1 || strcmp(cmd->name, "exec") != 0) return false;
+    if (a->count == 1) return false;
     if (c->multi) multi_end(c->multi);
     reply_error(out, "EXECABORT Transaction discarded because of: wrong number of arguments for "
                      "'exec' command");
@@ -295,10 +252,6 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
         reply_error(out, "ERR WATCH inside MULTI is not allowed");
         return;
     }
-    if (!n->group_count) {
-        reply_error(out, TEXT_NOT_JOINED);
-        return;
-    }
     if (!watches_fit(c, a)) {
         reply_errorf(out,
                      "ERR a connection watches at most %u MiB of keys: UNWATCH, EXEC or DISCARD "
@@ -359,15 +312,15 @@ static void note_command(void *ctx, const struct command *cmd, const struct cmd_
 void multi_note(struct group *g, const struct command *cmd, const struct cmd_args *a)
 {
     struct cmd_args request;
-    bool kept_only = cmd->fn == once_run && !once_did(&g->node->view);
+    bool kept_only = cmd->kind == CMD_IS_ONCE && !once_did(&g->node->view);
     bool heeded = g->watch.bucket || g->waits.count;
     if (!heeded || kept_only || !(cmd->flags & CMD_WRITE)) return;
     watch_tick(&g->watch);
     cmd = once_request(cmd, a, &request);
-    if (cmd->fn == multi_exec && MUTANT(MUTANT_WATCH_UNNOTED)) return;
+    if (cmd->kind == CMD_IS_BATCH && MUTANT(MUTANT_WATCH_UNNOTED)) return;
     if (txn_is(cmd))
         txn_written(&g->locks, cmd, &request, note_key, g);
-    else if (cmd->fn == multi_exec)
+    else if (cmd->kind == CMD_IS_BATCH)
         multi_commands(&request, note_command, g);
     else if (cmd->first)
         (void)command_keys(cmd, &request, note_key, g);

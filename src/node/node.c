@@ -488,6 +488,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->txn_at = UINT64_MAX;
     view_init(&n->view);
     script_init(n);
+    locals_init(n);
     tasks_init(n);
     scrub_init(n);
     prng_init(&n->random, io_random(io));
@@ -529,9 +530,10 @@ fail:
 
 void node_free(struct node *n)
 {
+    if (!n) return;
     usage_deinit(n);
     settings_deinit(n);
-    if (!n) return;
+    mem_free(n->locals);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
     n->dead = true;
     n->io->client = (struct io_client){0};

@@ -275,7 +275,7 @@ static void wait_again(struct request *r)
 
 bool request_asks_again(struct request *r)
 {
-    if (r->command->fn != once_run || r->gone || r->node->now >= r->deadline) return false;
+    if (r->command->kind != CMD_IS_ONCE || r->gone || r->node->now >= r->deadline) return false;
     r->doubt = true;
     return true;
 }
@@ -449,7 +449,7 @@ enum ran request_run(struct group *g, const struct command *cmd, const struct cm
     uint64_t saw;
 
     io_doing(n->io, cmd->name, g->id);
-    if (cmd->fn == multi_watch) watch_start(&g->watch);
+    if (cmd->kind == CMD_IS_WATCH) watch_start(&g->watch);
     if (cut_is(cmd)) cut_before(g);
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &saw);
@@ -458,7 +458,7 @@ enum ran request_run(struct group *g, const struct command *cmd, const struct cm
         note_written(g, buf_bytes(&run.written));
     }
     buf_deinit(&run.written);
-    if (cmd->fn == await_pass) (void)command_keys(cmd, a, passed, g);
+    if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, passed, g);
     if (result == SHARD_DONE && txn_is(cmd)) txn_ran(g, cmd, a);
     if (result == SHARD_DONE && job_begins(cmd, a)) jobs_look(n);
     if (result != SHARD_DONE) out->size = before; /* nothing happened */
@@ -521,7 +521,7 @@ static void want_more(struct request *r)
 {
     buf_clear(&r->fetch.more);
     if (r->misses > 1 || away_may(r->command) || (r->args.count < 8 && !txn_is(r->command))) return;
-    if (r->command->fn == txn_lock && locks_items_sound(r->args.v[9]))
+    if (r->command->kind == CMD_IS_LOCK && locks_items_sound(r->args.v[9]))
         locks_items(r->args.v[9], want_item, &r->fetch.more);
     else if (r->command->first)
         (void)command_keys(r->command, &r->args, want_key, &r->fetch.more);
@@ -547,8 +547,8 @@ void request_fetch(struct request *r, struct group *g)
 
 static bool locks_sooner(const struct request *r, const struct request *other)
 {
-    return r->command && r->command->fn == txn_lock && other->command &&
-           other->command->fn == txn_lock && txn_start(&r->args) < txn_start(&other->args);
+    return r->command && r->command->kind == CMD_IS_LOCK && other->command &&
+           other->command->kind == CMD_IS_LOCK && txn_start(&r->args) < txn_start(&other->args);
 }
 
 /* Where a request that must wait stands: in its group's list, in order; a LOCK before those of
@@ -967,11 +967,12 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     n->stats.forwarded_in++;
     buf_clear(&n->scratch2);
     int64_t wait = 0, timeout = 0;
-    bool waits = cmd && !cmd->parent && strcmp(cmd->name, "wait") == 0 && w->args.count == 3 &&
-                 bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
-                 timeout >= 0;
-    if (!g || !cmd || (!cmd->fn && !waits) || !command_check_arity(cmd, &w->args, &none) ||
-        !group_serves(g)) {
+    bool admitted = gate_admits(&(struct gate){GATE_PEER}, cmd, &w->args, &none);
+    bool waits = admitted && cmd->kind == CMD_IS_WAIT;
+    if (waits)
+        admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
+                   timeout >= 0;
+    if (!admitted || !g || !group_serves(g)) {
         peer_put_reply(p, &(struct wire_reply){.id = w->id, .status = WIRE_NOT_DONE});
         return;
     }
@@ -996,7 +997,7 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     r->room = w->room < REPLY_MAX ? (size_t)w->room : REPLY_MAX;
     if (!order_follows(r)) {
         request_wait(r, g);
-        bool in_turn = cmd->fn != txn_lock || !g->retry_waiting;
+        bool in_turn = cmd->kind != CMD_IS_LOCK || !g->retry_waiting;
         if (in_turn && request_evaluate(r, g) == ATTEMPT_OVER) return;
         order_waits(r);
     }

@@ -170,16 +170,6 @@ static void ask_for_functions(struct node *n)
 
 /* ---- resolving ---- */
 
-static enum script_resolved answer(struct client *c, const char *text)
-{
-    size_t before = c->held.size;
-    reply_error(&(struct reply){&c->held, c->version}, text);
-    c->last_command = command_named("script");
-    client_answer(c, HOLD_NONE, before);
-    multi_break(c);
-    return SCRIPT_ANSWERED;
-}
-
 static enum script_resolved resolve_function(struct client *c, struct bytes *name)
 {
     struct node *n = c->node;
@@ -188,7 +178,7 @@ static enum script_resolved resolve_function(struct client *c, struct bytes *nam
     bool changed = s->asked_at <= s->changed_at;
     bool fresh = s->asked_at && !changed && n->now < s->asked_at + FRESH;
     bool asked_for_it = c->stalled_since && !changed && s->asked_at >= c->stalled_since;
-    if (c->script_failed) return answer(c, ERR_UNREAD);
+    if (c->script_failed) return SCRIPT_ANSWERED;
     if (!asked_for_it && !(fresh && found)) {
         stall(c);
         c->stalled_for_functions = true;
@@ -229,19 +219,14 @@ static enum script_resolved resolve_sha(struct client *c, struct bytes *name, st
         *sha = body;
         return SCRIPT_GO;
     }
-    if (c->script_failed) return answer(c, ERR_UNREAD);
+    if (c->script_failed) return SCRIPT_ANSWERED;
     if (c->script_asked || sha->size != SHA1_HEX) return SCRIPT_GO; /* which says NOSCRIPT */
     ask_for_body(c, *sha);
     return SCRIPT_STALL;
 }
 
-static bool is(struct bytes word, const char *name)
-{
-    return bytes_equal_nocase(word, name);
-}
-
 /* SCRIPT EXISTS: what this node has met is known, too. */
-static void mark_known(struct node *n, struct resp_args *a)
+static void mark_known(struct node *n, struct cmd_args *a)
 {
     struct bytes body;
     for (uint32_t i = 2; i < a->count; i++) {
@@ -252,51 +237,36 @@ static void mark_known(struct node *n, struct resp_args *a)
     }
 }
 
-static void look_at_container(struct node *n, struct resp_args *a)
+enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a,
+                                    struct reply *out)
 {
-    if (is(a->v[0], "script") && is(a->v[1], "exists")) mark_known(n, a);
-    if (is(a->v[0], "script") && is(a->v[1], "flush")) script_engine_forget(n->scripts.engine);
-    if (is(a->v[0], "function")) n->scripts.changed_at = n->now;
-}
-
-static enum script_resolved resolve_at(struct client *c, struct bytes *v)
-{
-    if (is(v[0], "evalsha") || is(v[0], "evalsha_ro")) return resolve_sha(c, &v[0], &v[1]);
-    if (is(v[0], "fcall") || is(v[0], "fcall_ro")) return resolve_function(c, &v[1]);
-    if (is(v[0], "eval") || is(v[0], "eval_ro")) script_engine_keep(c->node->scripts.engine, v[1]);
-    return SCRIPT_GO;
-}
-
-/* Where the command stands that is done: behind TRACE, or IDEMPOTENT and its token. */
-static uint32_t inner(const struct resp_args *a)
-{
-    if (is(a->v[0], "trace")) return 1;
-    return is(a->v[0], "idempotent") ? 2 : 0;
-}
-
-enum script_resolved script_resolve(struct client *c)
-{
-    struct resp_args *a = &c->args;
-    uint8_t first = a->v[0].size ? a->v[0].data[0] | 0x20 : 0;
-    if (first != 'e' && first != 'f' && first != 's' && first != 't' && first != 'i' &&
-        first != 'r')
-        return SCRIPT_GO; /* nearly all */
-    uint32_t at = inner(a);
+    struct node *n = c->node;
     enum script_resolved resolved = SCRIPT_GO;
-    if (at + 2 < a->count && c->node->group_count) resolved = resolve_at(c, a->v + at);
-    if (at + 3 < a->count && is(a->v[at], "restore")) resolved = restore_resolve(c, &a->v[at + 3]);
-    if (a->count >= 2 && (first == 'f' || first == 's')) look_at_container(c->node, a);
-    if (resolved != SCRIPT_STALL) {
-        c->stalled_since = 0;
-        c->script_asked = c->script_failed = false;
+    if (cmd->flags & CMD_LIBRARY) n->scripts.changed_at = n->now;
+    switch (cmd->kind) {
+    case CMD_IS_EVAL: script_engine_keep(n->scripts.engine, a->v[1]); break;
+    case CMD_IS_EVALSHA: resolved = resolve_sha(c, &a->v[0], &a->v[1]); break;
+    case CMD_IS_FCALL: resolved = resolve_function(c, &a->v[1]); break;
+    case CMD_IS_RESTORE: resolved = restore_resolve(c, &a->v[3]); break;
+    case CMD_IS_SCRIPT_EXISTS: mark_known(n, a); break;
+    case CMD_IS_SCRIPT_FLUSH: script_engine_forget(n->scripts.engine); break;
+    default: return SCRIPT_GO;
     }
+    if (resolved == SCRIPT_ANSWERED) reply_error(out, ERR_UNREAD);
+    if (resolved != SCRIPT_STALL) script_settled(c);
     return resolved;
+}
+
+void script_settled(struct client *c)
+{
+    c->stalled_since = 0;
+    c->script_asked = c->script_failed = false;
+    restore_client_gone(c);
 }
 
 void script_done(struct node *n, const struct command *cmd)
 {
-    bool function = cmd->parent && strcmp(cmd->parent, "function") == 0;
-    if (function && cmd->flags & CMD_WRITE) n->scripts.changed_at = n->now;
+    if (cmd->flags & CMD_LIBRARY && cmd->flags & CMD_WRITE) n->scripts.changed_at = n->now;
 }
 
 /* ---- keys of other groups ---- */
@@ -305,7 +275,7 @@ void script_done(struct node *n, const struct command *cmd)
 static bool code_of(const struct command *cmd, const struct cmd_args *a, struct bytes *code)
 {
     *code = a->v[1];
-    return script_is(cmd) && strncmp(cmd->name, "eval", 4) == 0;
+    return cmd->kind == CMD_IS_EVAL;
 }
 
 void script_note_abroad(struct node *n, const struct command *cmd, const struct cmd_args *a,

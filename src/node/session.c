@@ -132,10 +132,6 @@ void session_begin(struct client *c, const struct cmd_args *a, struct reply *out
         reply_error(out, "ERR BEGIN calls can not be nested: COMMIT or ROLLBACK first");
         return;
     }
-    if (!n->group_count) {
-        reply_error(out, TEXT_NOT_JOINED);
-        return;
-    }
     if (!parse_begin(n, a, &o, out)) return;
     if (c->session) session_leave(c);
     struct session *s = c->session = mem_zalloc(sizeof *s);
@@ -217,37 +213,22 @@ void session_look(struct transaction *t)
     if (!t->over && t->ask_at < n->txn_at) n->txn_at = t->ask_at;
 }
 
-/* What is about connections and transactions has no place between BEGIN and COMMIT; of what has a
- * token, only COMMIT. */
-static bool is_out_of_place(const struct command *cmd, const struct cmd_args *a)
+bool session_reads_only(const struct client *c)
 {
-    static const char *const names[] = {"multi", "watch", "trace", "wait", "waitaof"};
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (!cmd->parent && strcmp(cmd->name, names[i]) == 0) return true;
-    return !cmd->parent && strcmp(cmd->name, "idempotent") == 0 && !is_word(a->v[2], "commit");
+    return c->session && c->session->read_only;
 }
 
-bool session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
+void session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                      struct reply *out)
 {
     struct session *s = c->session;
-    if (cmd->flags & CMD_LOCAL) {
-        if (!is_out_of_place(cmd, a)) return false;
-        reply_errorf(out, "ERR %s is not allowed between BEGIN and COMMIT", cmd->name);
-        return true;
-    }
-    if (is_ended(c, out)) return true;
-    if (!multi_may_queue(cmd, out)) return true;
-    if (s->read_only && cmd->flags & CMD_WRITE) {
-        reply_errorf(out, "ERR '%s' writes, and the transaction was begun READ ONLY", cmd->name);
-        return true;
-    }
+    if (is_ended(c, out)) return;
     int32_t slot = -1;
-    if (!dispatch_group_of(c, cmd, a, &slot, out) && slot != SLOT_SEVERAL) return true;
+    if (!dispatch_group_of(c, cmd, a, &slot, out) && slot != SLOT_SEVERAL) return;
     if (request_refused_full(c->node, cmd, a)) {
         c->node->stats.refused_full++;
         reply_error(out, TEXT_FULL);
-        return true;
+        return;
     }
     if (!s->keyed && cmd->first) {
         slot = dispatch_slot_of(c->node, cmd, a);
@@ -255,7 +236,6 @@ bool session_command(struct client *c, const struct command *cmd, const struct c
         s->slot = (uint16_t)slot;
     }
     (void)session_request(c, cmd, a);
-    return true;
 }
 
 /* ---- what its leaders say meanwhile ---- */

@@ -284,7 +284,7 @@ static bool setting_wanted(const struct local *l, const char *name)
     return false;
 }
 
-void local_config_get(struct local *l)
+static void local_config_get(struct local *l)
 {
     size_t count = 0;
     for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_wanted(l, settings[i].name);
@@ -321,7 +321,7 @@ static bool is_already(struct node *n, const struct setting *s, struct bytes val
     return same;
 }
 
-void local_config_set(struct local *l)
+static void local_config_set(struct local *l)
 {
     if (l->a->count % 2) {
         reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
@@ -357,7 +357,14 @@ void local_config_set(struct local *l)
     reply_ok(l->out);
 }
 
-void local_config_rewrite(struct local *l)
+static void local_config_rewrite(struct local *l)
 {
     reply_error(l->out, "ERR The server is running without a config file");
 }
+
+const struct local_row config_locals[] = {
+    {"config|get", local_config_get},
+    {"config|rewrite", local_config_rewrite},
+    {"config|set", local_config_set},
+    {0},
+};

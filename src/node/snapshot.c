@@ -2,6 +2,7 @@
  * by rows in group 0; what is in it, by the states that this node keeps (pin.c). */
 #include "node/snapshot.h"
 #include "base/mem.h"
+#include "node/local.h"
 #include "node/request.h"
 #include "redis/dump.h"
 #include "redis/scan.h"
@@ -175,11 +176,11 @@ static void listed(void *ctx, struct outcome got)
     mem_free(q);
 }
 
-static void list(struct client *c, const struct command *cmd, const struct cmd_args *a)
+static void list(struct local *l)
 {
     struct inquiry *q = mem_zalloc(sizeof *q);
-    *q = (struct inquiry){.node = c->node, .r = parent(c, cmd, a)};
-    call_ask(c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, listed, q);
+    *q = (struct inquiry){.node = l->c->node, .r = parent(l->c, l->cmd, l->a)};
+    call_ask(l->c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, listed, q);
 }
 
 /* ---- splits ---- */
@@ -266,14 +267,13 @@ static void take_splits(struct inquiry *q, const struct cut_snapshot *s, struct 
     }
 }
 
-static void splits(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                   struct reply *out)
+static void splits(struct local *l)
 {
     int64_t wanted;
-    if (!bytes_to_i64(a->v[3], &wanted) || wanted < 1 || wanted > SPLITS_MAX)
-        reply_errorf(out, "ERR there may be 1 to %d splits", SPLITS_MAX);
+    if (!bytes_to_i64(l->a->v[3], &wanted) || wanted < 1 || wanted > SPLITS_MAX)
+        reply_errorf(l->out, "ERR there may be 1 to %d splits", SPLITS_MAX);
     else
-        inquire(c, cmd, a, false, out, take_splits);
+        inquire(l->c, l->cmd, l->a, false, l->out, take_splits);
 }
 
 /* ---- scan ---- */
@@ -458,65 +458,62 @@ static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *
     return good;
 }
 
-static void scan(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                 struct reply *out)
+static void scan(struct local *l)
 {
     uint64_t cut, cursor;
     uint16_t lo, hi;
     struct scan probe = {0};
-    if (!get_name(a, &cut, out) || !get_split(a->v[3], &lo, &hi, out) ||
-        !scan_cursor_parse(a->v[4], &cursor, out) || !get_options(a, &probe, out))
+    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out) ||
+        !scan_cursor_parse(l->a->v[4], &cursor, l->out) || !get_options(l->a, &probe, l->out))
         return;
     struct scan *s = mem_zalloc(sizeof *s);
-    s->node = c->node;
-    s->r = parent(c, cmd, a);
-    (void)get_options(&s->r->args, s, out); /* its pattern is the request's now */
+    s->node = l->c->node;
+    s->r = parent(l->c, l->cmd, l->a);
+    (void)get_options(&s->r->args, s, l->out); /* its pattern is the request's now */
     s->place = cursor;
     list_push(&s->node->scans, &s->link);
     snapshot_open(s->node, cut, lo, hi, scan_opened, s);
 }
 
 /* PART id split key from: of a value that is too large for SCAN WITHDUMPS. */
-static void part(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                 struct reply *out)
+static void part(struct local *l)
 {
     uint64_t cut;
     int64_t from;
     uint16_t lo, hi;
-    if (!get_name(a, &cut, out) || !get_split(a->v[3], &lo, &hi, out)) return;
-    uint16_t slot = slot_of(a->v[4]);
-    if (slot < lo || slot >= hi) return reply_error(out, "ERR the key is not of that split");
-    if (!bytes_to_i64(a->v[5], &from) || from < 0) return reply_error(out, ERR_NOT_INTEGER);
+    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
+    uint16_t slot = slot_of(l->a->v[4]);
+    if (slot < lo || slot >= hi) return reply_error(l->out, "ERR the key is not of that split");
+    if (!bytes_to_i64(l->a->v[5], &from) || from < 0) return reply_error(l->out, ERR_NOT_INTEGER);
     struct scan *s = mem_zalloc(sizeof *s);
     *s = (struct scan){
-        .node = c->node, .part = true, .of_value = {.from = (uint64_t)from, .most = PART_BYTES}};
-    s->r = parent(c, cmd, a);
+        .node = l->c->node, .part = true, .of_value = {.from = (uint64_t)from, .most = PART_BYTES}};
+    s->r = parent(l->c, l->cmd, l->a);
     list_push(&s->node->scans, &s->link);
     snapshot_open(s->node, cut, lo, hi, scan_opened, s);
 }
 
 /* ---- the command ---- */
 
-void snapshot_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      struct reply *out)
+static void create(struct local *l)
 {
     uint64_t ttl_ms;
-    struct node *n = c->node;
-    if (!n->group_count || !n->taking_part) {
-        reply_error(out, TEXT_NOT_JOINED);
-    } else if (strcmp(cmd->name, "create") == 0) {
-        if (get_ttl(a, &ttl_ms, out)) cut_begin(n, parent(c, cmd, a), ttl_ms, 0);
-    } else if (strcmp(cmd->name, "list") == 0) {
-        list(c, cmd, a);
-    } else if (strcmp(cmd->name, "info") == 0) {
-        inquire(c, cmd, a, false, out, take_info);
-    } else if (strcmp(cmd->name, "drop") == 0) {
-        inquire(c, cmd, a, true, out, take_drop);
-    } else if (strcmp(cmd->name, "splits") == 0) {
-        splits(c, cmd, a, out);
-    } else if (strcmp(cmd->name, "part") == 0) {
-        part(c, cmd, a, out);
-    } else {
-        scan(c, cmd, a, out);
-    }
+    if (get_ttl(l->a, &ttl_ms, l->out)) cut_begin(l->n, parent(l->c, l->cmd, l->a), ttl_ms, 0);
 }
+
+static void info(struct local *l)
+{
+    inquire(l->c, l->cmd, l->a, false, l->out, take_info);
+}
+
+static void drop(struct local *l)
+{
+    inquire(l->c, l->cmd, l->a, true, l->out, take_drop);
+}
+
+const struct local_row snapshot_locals[] = {
+    {"snapshot|create", create}, {"snapshot|drop", drop},
+    {"snapshot|info", info},     {"snapshot|list", list},
+    {"snapshot|part", part},     {"snapshot|scan", scan},
+    {"snapshot|splits", splits}, {0},
+};

@@ -322,7 +322,7 @@ static void aborted(struct transaction *t)
 {
     struct node *n = t->node;
     struct buf text = {0};
-    if (t->unwatched && t->r->command->fn == once_run) { /* perhaps it was itself who wrote */
+    if (t->unwatched && t->r->command->kind == CMD_IS_ONCE) { /* perhaps it was itself who wrote */
         try_again(t)->nil = true;
     } else if (t->unwatched) { /* somebody wrote to what it watched */
         buf_clear(&t->reply);

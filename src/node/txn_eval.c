@@ -25,7 +25,7 @@ static void run(struct transaction *t, struct view *v, struct reply *out)
     const struct request *r = t->r;
     struct cmd_args a = r->args, request;
     struct bytes *copy = NULL;
-    if (once_request(r->command, &a, &request)->fn == multi_exec) {
+    if (once_request(r->command, &a, &request)->kind == CMD_IS_BATCH) {
         copy = mem_alloc(a.count * sizeof *copy);
         memcpy(copy, a.v, a.count * sizeof *copy);
         copy[request.v - a.v + 2] = (struct bytes){0}; /* watches: looked at by those who know */

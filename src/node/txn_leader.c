@@ -46,7 +46,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
                  uint64_t came)
 {
     struct txn_id id;
-    if (cmd->fn == txn_lock) {
+    if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
         bool quiet = g->alone_at || g->node->now < g->quiet_until;
         if (quiet && !locks_find(&g->locks, id)) return false; /* (seed 35000739) */
@@ -67,7 +67,8 @@ static void call_off(struct group *g, struct txn_id id)
     struct txn_id other;
     for (struct list *l = g->waiting.next; l != &g->waiting; l = l->next) {
         struct request *r = LIST_OF(l, struct request, link);
-        if (r->command->fn == txn_lock && txn_get_id(r->args.v[2], &other) && txn_equal(id, other))
+        if (r->command->kind == CMD_IS_LOCK && txn_get_id(r->args.v[2], &other) &&
+            txn_equal(id, other))
             r->called_off = true;
     }
 }
@@ -76,15 +77,16 @@ void txn_ran(struct group *g, const struct command *cmd, const struct cmd_args *
 {
     struct txn_id id;
     bool one = txn_get_id(a->v[2], &id);
-    if (cmd->fn == txn_forget) txn_evaluated(&g->locks, cmd, a, g->node->now);
-    if (!one || cmd->fn == txn_lock || cmd->fn == txn_state || cmd->fn == txn_forget) return;
-    if (cmd->fn == txn_holds) {
+    if (cmd->kind == CMD_IS_FORGET) txn_evaluated(&g->locks, cmd, a, g->node->now);
+    if (!one || cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET)
+        return;
+    if (cmd->kind == CMD_IS_HOLDS) {
         struct lock_owner *o = locks_find(&g->locks, id);
         if (o) o->at = g->node->now;
         return;
     }
     txn_evaluated(&g->locks, cmd, a, g->node->now);
-    if (cmd->fn == txn_finish || cmd->fn == txn_resolve) call_off(g, id);
+    if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE) call_off(g, id);
     group_retry(g);
 }
 
@@ -103,7 +105,7 @@ bool txn_quiet(struct group *g)
 /* A group that is sealed had nobody prepared or decided, nor ever will: that it can say. */
 bool txn_answers_sealed(const struct group *g, const struct command *cmd)
 {
-    bool asks = txn_is(cmd) && cmd->fn != txn_lock && !g->locks.owners;
+    bool asks = txn_is(cmd) && cmd->kind != CMD_IS_LOCK && !g->locks.owners;
     return asks && group_serves(g) && !paxos_transferring(g->px);
 }
 

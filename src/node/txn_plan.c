@@ -113,7 +113,7 @@ static void plan_watch(void *ctx, struct bytes key, struct bytes watch)
 
 static void plan_keys(struct planning *p, const struct command *c, const struct cmd_args *a)
 {
-    if (c->fn == multi_exec) {
+    if (c->kind == CMD_IS_BATCH) {
         multi_commands(a, plan_command, p);
         p->mode = LOCK_SHARED;
         (void)multi_watched_keys(a->v[2], plan_key, p);
@@ -133,7 +133,7 @@ void transaction_plan(struct transaction *t)
     if (txn_row(r->command, &r->args, &t->token)) plan_key(&p, buf_bytes(&t->token));
     plan_sort(t);
     plan_parts(t);
-    if (c->fn == multi_exec && !t->nil) multi_watched_each(a.v[2], plan_watch, t);
+    if (c->kind == CMD_IS_BATCH && !t->nil) multi_watched_each(a.v[2], plan_watch, t);
     t->free_of_room = !(r->command->flags & CMD_DENYOOM);
     transaction_put_all_items(t);
 }

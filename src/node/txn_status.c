@@ -185,10 +185,6 @@ void txn_status(struct client *c, const struct command *cmd, const struct cmd_ar
         reply_error(out, "ERR an id is as TXN LIST and TRACE show it: node.life.number");
         return;
     }
-    if (!n->group_count) {
-        reply_error(out, TEXT_NOT_JOINED);
-        return;
-    }
     struct inquiry *q = mem_zalloc(sizeof *q);
     *q = (struct inquiry){.node = n, .id = id, .open = 1, .r = request_parent(c, cmd, a)};
     q->r->children = 1; /* it has its own end */

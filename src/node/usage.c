@@ -16,18 +16,8 @@
 
 static struct command_usage *usage_of(struct node *n, const struct command *c)
 {
-    uint32_t at = 0;
-    for (size_t t = 0; t < COMMAND_ROWS; t++) {
-        const struct command *row = command_table[t].row;
-        size_t count = *command_table[t].count;
-        if (c >= row && c < row + count) {
-            if (!n->usage.command)
-                n->usage.command = mem_zalloc(command_rows() * sizeof *n->usage.command);
-            return &n->usage.command[at + (uint32_t)(c - row)];
-        }
-        at += (uint32_t)count;
-    }
-    return NULL;
+    if (!n->usage.command) n->usage.command = mem_zalloc(command_rows() * sizeof *n->usage.command);
+    return &n->usage.command[command_index(c)];
 }
 
 static unsigned bucket_of(uint64_t micros)

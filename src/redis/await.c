@@ -182,15 +182,17 @@ void await_pass(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_ok(out);
 }
 
-#define ASKED(name, arity, first, last, step, fn, summary, syntax)                                 \
+#define ASKED(name, arity, first, last, step, fn, summary, syntax, ...)                            \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, first, last, step,       \
-            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(log N) for every key", summary, syntax \
+            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(log N) for every key", summary,        \
+            syntax, __VA_ARGS__                                                                    \
     }
 
 const struct command await_commands[] = {
     ASKED("await", -6, 3, -3, 3, await_run, "Is there something for who waits?",
           "waited key kind what [key kind what ...]"),
-    ASKED("pass", -3, 2, -1, 1, await_pass, "Let the next one who waits have it", "key [key ...]"),
+    ASKED("pass", -3, 2, -1, 1, await_pass, "Let the next one who waits have it", "key [key ...]",
+          .kind = CMD_IS_PASS),
 };
 const size_t await_command_count = sizeof await_commands / sizeof *await_commands;

@@ -25,7 +25,7 @@ enum cmd_flag {
     CMD_DENYOOM = 1 << 4, /* refused when the disk is nearly full (deletes are not) */
     CMD_LOADING = 1 << 5, /* answered also while starting */
     CMD_NOSCRIPT = 1 << 6,
-    CMD_LOCAL = 1 << 7,      /* answered by the node that got it (node/commands): fn is NULL */
+    CMD_LOCAL = 1 << 7,      /* answered by the node that got it (node/front/local.c): fn is NULL */
     CMD_NUMKEYS = 1 << 8,    /* the number of keys stands at argument `first`, the keys follow, each
                                 `step` behind the other; one more, if `last` is not 0, stands there */
     CMD_INTERNAL = 1 << 9,   /* sent by nodes to each other only; hidden from COMMAND */
@@ -38,6 +38,40 @@ enum cmd_flag {
     CMD_STORES = 1 << 15,    /* an argument becomes a key's string, as it is */
     CMD_ROAMS = 1 << 16,     /* may come to keys that it does not name (view_touch), as scripts */
     CMD_SECRET = 1 << 17,    /* passwords may be among its arguments: SLOWLOG leaves them out */
+    CMD_UNQUEUED = 1 << 18,  /* done at once, between MULTI and EXEC too */
+    CMD_NOMULTI = 1 << 19,   /* a local one whose reply comes later, or changes how replies look */
+    CMD_NOBEGIN = 1 << 20,   /* a local one that has no place between BEGIN and COMMIT */
+    CMD_JOINED = 1 << 21,    /* a local one that asks groups: not before the node has a cluster */
+    CMD_NOPAUSE = 1 << 22,   /* CLIENT PAUSE does not hold it back */
+    CMD_LIBRARY = 1 << 23,   /* about libraries of functions */
+};
+
+/* The few that a node does something about, beside running them. */
+enum cmd_kind {
+    CMD_IS_PLAIN,
+    /* of clients */
+    CMD_IS_EXEC,
+    CMD_IS_COMMIT,
+    CMD_IS_WAIT,
+    CMD_IS_TRACE,      /* another command follows it, */
+    CMD_IS_IDEMPOTENT, /* ... or its token */
+    CMD_IS_EVAL,
+    CMD_IS_EVALSHA,
+    CMD_IS_FCALL,
+    CMD_IS_SCRIPT_EXISTS,
+    CMD_IS_SCRIPT_FLUSH,
+    CMD_IS_RESTORE,
+    /* of nodes */
+    CMD_IS_BATCH, /* what stood between MULTI and EXEC (redis/multi.h) */
+    CMD_IS_ONCE,  /* redis/once.h */
+    CMD_IS_PASS,  /* redis/await.h */
+    CMD_IS_WATCH,
+    CMD_IS_LOCK, /* from here on: redis/txn.h */
+    CMD_IS_HOLDS,
+    CMD_IS_FINISH,
+    CMD_IS_RESOLVE,
+    CMD_IS_FORGET,
+    CMD_IS_STATE,
 };
 
 /* Commands without keys that concern all groups: run once in each, at its leader, and the replies
@@ -76,6 +110,7 @@ struct command {
      * 'l', a sorted set 'z', a stream 's', what is new to a consumer group 'g' (redis/await.h). */
     char awaits;
     int8_t timeout; /* the argument that says for how many seconds, or from the end; 0: BLOCK ms */
+    uint8_t kind;   /* enum cmd_kind */
 };
 
 /* All rows, one array a type (redis/types.h). */
@@ -91,7 +126,8 @@ extern const struct command_rows command_table[COMMAND_ROWS];
  * unknown subcommand. A container alone is found as itself (its arity refuses it, where it means
  * nothing alone). Some tens of nanoseconds. */
 const struct command *command_find(const struct cmd_args *a, bool *container);
-size_t command_rows(void); /* how many there are */
+size_t command_rows(void);                     /* how many there are */
+size_t command_index(const struct command *c); /* its place among them */
 /* The row with this full name ("get", "client|id"; lower case), or NULL. */
 const struct command *command_named(const char *full_name);
 #define COMMAND_NAME_MAX 64

@@ -290,6 +290,7 @@ const struct command dump_commands[] = {
      .group = "generic", .fn = cmd_restore, .since = "2.6.0",
      .complexity = "O(N log N) where N is the size of the value",
      .summary = "Makes a key of what DUMP gave, here or by Redis or Valkey",
-     .syntax = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"},
+     .syntax = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+     .kind = CMD_IS_RESTORE},
 };
 const size_t dump_command_count = sizeof dump_commands / sizeof *dump_commands;

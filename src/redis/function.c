@@ -412,8 +412,8 @@ static void functions(struct view *v, const struct cmd_args *a, struct reply *ou
 
 #define SUB(name, arity, flags, complexity, fn, summary, syntax)                                   \
     {                                                                                              \
-        name, "function", arity, CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_SPREAD_NONE, fn,             \
-            "scripting", "7.0.0", complexity, summary, syntax                                      \
+        name, "function", arity, CMD_LIBRARY | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_SPREAD_NONE,   \
+            fn, "scripting", "7.0.0", complexity, summary, syntax                                  \
     }
 
 const struct command function_commands[] = {

@@ -568,16 +568,19 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
     }
 
 /* What nodes send each other of a client's transaction (redis/multi.h). */
-#define TRANSACTION(name, flags, fn, summary)                                                      \
+#define TRANSACTION(name, flags, fn, summary, ...)                                                 \
     {                                                                                              \
         name, "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_SPREAD_NONE, fn,    \
-            "cluster", "synod 0.1", "Depends on commands in the transaction", summary, ""          \
+            "cluster", "synod 0.1", "Depends on commands in the transaction", summary, "",         \
+            __VA_ARGS__                                                                            \
     }
 
 const struct command ring_commands[] = {
-    TRANSACTION("exec", CMD_WRITE | CMD_DENYOOM, multi_exec, "A transaction"),
-    TRANSACTION("exec-free", CMD_WRITE, multi_exec, "A transaction that needs no room"),
-    TRANSACTION("exec-read", CMD_READONLY, multi_exec, "A transaction that only reads"),
+    TRANSACTION("exec", CMD_WRITE | CMD_DENYOOM, multi_exec, "A transaction", .kind = CMD_IS_BATCH),
+    TRANSACTION("exec-free", CMD_WRITE, multi_exec, "A transaction that needs no room",
+                .kind = CMD_IS_BATCH),
+    TRANSACTION("exec-read", CMD_READONLY, multi_exec, "A transaction that only reads",
+                .kind = CMD_IS_BATCH),
     SYSTEM(
         "group", -4, 0, cmd_group,
         "Move a replica, split a group at a slot, merge it with the next, or hand its leadership "
@@ -588,14 +591,14 @@ const struct command ring_commands[] = {
            "<DRAIN id | UNDRAIN id | REMOVE id | CAPACITY id n>"),
     {"once", "synod", -4, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 0, 0, 0,
      CMD_SPREAD_NONE, once_run, "cluster", "synod 0.1", "The command's",
-     "A request that is done once, however often it is sent", ""},
+     "A request that is done once, however often it is sent", "", .kind = CMD_IS_ONCE},
     SYSTEM("set", 4, 0, cmd_set, "Change a setting of the cluster",
            "<replicas | grace-ms | moves-max | split-keys | split-ops | merge-keys> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_SPREAD_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key", "Is a key written to from here on?",
-     "key [key ...]"},
+     "key [key ...]", .kind = CMD_IS_WATCH},
     {"watch-all", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1,
      CMD_SPREAD_CONCAT, multi_watch, "cluster", "synod 0.1", "O(1) for every key",
-     "Is a key written to from here on?", "key [key ...]"},
+     "Is a key written to from here on?", "key [key ...]", .kind = CMD_IS_WATCH},
 };
 const size_t ring_command_count = sizeof ring_commands / sizeof *ring_commands;

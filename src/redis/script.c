@@ -267,38 +267,41 @@ static void body_of(struct view *v, const struct cmd_args *a, struct reply *out)
 
 /* ---- the table ---- */
 
-#define RUN(name, flags, since, fn, summary, what)                                                 \
+#define RUN(name, flags, since, fn, summary, what, ...)                                            \
     {                                                                                              \
         name, NULL, -3, CMD_SCRIPT | CMD_NUMKEYS | CMD_NOSCRIPT | (flags), 2, 0, 1,                \
             CMD_SPREAD_NONE, fn, "scripting", since, "Depends on the script that is executed",     \
-            summary, what " numkeys [key [key ...]] [arg [arg ...]]"                               \
+            summary, what " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__                  \
     }
 #define WRITES (CMD_WRITE | CMD_DENYOOM)
-#define SUB(parent, name, arity, flags, since, complexity, fn, summary, syntax)                    \
+#define SUB(parent, name, arity, flags, since, complexity, fn, summary, syntax, ...)               \
     {                                                                                              \
         name, parent, arity, CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_SPREAD_NONE, fn, "scripting",    \
-            since, complexity, summary, syntax                                                     \
+            since, complexity, summary, syntax, __VA_ARGS__                                        \
     }
 
 const struct command script_commands[] = {
     RUN("eval", WRITES, "2.6.0", eval, "Runs a Lua script over any keys, as one transaction",
-        "script"),
+        "script", .kind = CMD_IS_EVAL),
     RUN("eval_ro", CMD_READONLY, "7.0.0", eval_ro, "The same, of a script that only reads",
-        "script"),
-    RUN("evalsha", WRITES, "2.6.0", evalsha, "Runs a script that is known by its SHA1", "sha1"),
+        "script", .kind = CMD_IS_EVAL),
+    RUN("evalsha", WRITES, "2.6.0", evalsha, "Runs a script that is known by its SHA1", "sha1",
+        .kind = CMD_IS_EVALSHA),
     RUN("evalsha_ro", CMD_READONLY, "7.0.0", evalsha, "The same, of a script that only reads",
-        "sha1"),
-    RUN("fcall", WRITES, "7.0.0", fcall, "Calls a function of a library", "function"),
+        "sha1", .kind = CMD_IS_EVALSHA),
+    RUN("fcall", WRITES, "7.0.0", fcall, "Calls a function of a library", "function",
+        .kind = CMD_IS_FCALL),
     RUN("fcall_ro", CMD_READONLY, "7.0.0", fcall_ro, "The same, of a function that only reads",
-        "function"),
+        "function", .kind = CMD_IS_FCALL),
     {"script", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_SPREAD_NONE, NULL, "scripting",
      "2.6.0", "Depends on subcommand", "A container for commands about scripts", ""},
     SUB("script", "exists", -3, CMD_SYSTEM | CMD_READONLY, "2.6.0",
         "O(N) where N is the number of scripts", exists,
-        "Which scripts are known: loaded, or met by EVAL at this node", "sha1 [sha1 ...]"),
+        "Which scripts are known: loaded, or met by EVAL at this node", "sha1 [sha1 ...]",
+        .kind = CMD_IS_SCRIPT_EXISTS),
     SUB("script", "flush", -2, CMD_SYSTEM | CMD_WRITE, "2.6.0",
         "O(N) where N is the number of scripts", flush, "Forgets all scripts that were loaded",
-        "[ASYNC | SYNC]"),
+        "[ASYNC | SYNC]", .kind = CMD_IS_SCRIPT_FLUSH),
     SUB("script", "help", 2, CMD_LOCAL, "5.0.0", "O(1)", NULL,
         "Show helpful text about the different subcommands", ""),
     SUB("script", "kill", 2, CMD_LOCAL, "2.6.0", "O(1)", NULL,

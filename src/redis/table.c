@@ -49,22 +49,35 @@ static inline int compare_full(const char *name, const struct command *c)
     return (uint8_t)*name - (uint8_t)*full;
 }
 
+/* Rows by the hash of their full names, probed linearly. Filled before main, and constant from then
+ * on. */
+#define INDEX_SLOTS 2048u
+static const struct command *by_name[INDEX_SLOTS];
+
+static const struct command **slot_named(const char *full_name)
+{
+    uint32_t at = 0;
+    for (const char *c = full_name; *c; c++) at = at * 31 + (uint8_t)*c;
+    while (by_name[at % INDEX_SLOTS] && compare_full(full_name, by_name[at % INDEX_SLOTS]) != 0)
+        at++;
+    return &by_name[at % INDEX_SLOTS];
+}
+
+__attribute__((constructor)) static void index_rows(void)
+{
+    char name[COMMAND_NAME_MAX];
+    ASSERT(command_rows() < INDEX_SLOTS / 2);
+    for (size_t t = 0; t < COMMAND_ROWS; t++)
+        for (size_t i = 0; i < *command_table[t].count; i++) {
+            command_full_name(&command_table[t].row[i], name);
+            ASSERT(!*slot_named(name));
+            *slot_named(name) = &command_table[t].row[i];
+        }
+}
+
 const struct command *command_named(const char *full_name)
 {
-    for (size_t t = 0; t < COMMAND_ROWS; t++) {
-        const struct command *row = command_table[t].row;
-        size_t lo = 0, hi = *command_table[t].count;
-        while (lo < hi) {
-            size_t mid = lo + (hi - lo) / 2;
-            int order = compare_full(full_name, &row[mid]);
-            if (order == 0) return &row[mid];
-            if (order > 0)
-                lo = mid + 1;
-            else
-                hi = mid;
-        }
-    }
-    return NULL;
+    return *slot_named(full_name);
 }
 
 /* Appends `word` in lower case to name[0 .. at); false: it is too long, or no word. */
@@ -99,6 +112,15 @@ size_t command_rows(void)
     size_t count = 0;
     for (size_t t = 0; t < COMMAND_ROWS; t++) count += *command_table[t].count;
     return count;
+}
+
+size_t command_index(const struct command *c)
+{
+    size_t before = 0;
+    for (const struct command_rows *t = command_table;; before += *t++->count) {
+        ASSERT(t < command_table + COMMAND_ROWS);
+        if (c >= t->row && c < t->row + *t->count) return before + (size_t)(c - t->row);
+    }
 }
 
 void command_full_name(const struct command *c, char out[COMMAND_NAME_MAX])

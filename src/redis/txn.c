@@ -559,24 +559,26 @@ void txn_written(const struct locks *l, const struct command *c, const struct cm
         locks_items(r.items, written_item, &w);
 }
 
-#define TXN(name, arity, flags, fn, summary)                                                       \
+#define TXN(name, arity, flags, fn, summary, ...)                                                  \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_GROUP | (flags), 0, 0, 0,          \
-            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(N) for N keys", summary, ""            \
+            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(N) for N keys", summary, "",           \
+            __VA_ARGS__                                                                            \
     }
 
 const struct command txn_commands[] = {
     TXN("apply", 6, CMD_WRITE | CMD_DENYOOM, txn_apply, "The only part that writes"),
     TXN("apply-free", 6, CMD_WRITE, txn_apply, "The same, where it needs no room"),
     TXN("decide", 3, CMD_WRITE, txn_decide, "Commit, at the anchor"),
-    TXN("finish", 4, CMD_WRITE, txn_finish, "What was decided"),
-    TXN("forget", 3, CMD_WRITE, txn_forget, "Everybody knows what was decided"),
-    TXN("holds", 4, CMD_READONLY, txn_holds, "Is all still locked?"),
-    TXN("lock", 10, CMD_READONLY, txn_lock, "Lock keys and read them"),
+    TXN("finish", 4, CMD_WRITE, txn_finish, "What was decided", .kind = CMD_IS_FINISH),
+    TXN("forget", 3, CMD_WRITE, txn_forget, "Everybody knows what was decided",
+        .kind = CMD_IS_FORGET),
+    TXN("holds", 4, CMD_READONLY, txn_holds, "Is all still locked?", .kind = CMD_IS_HOLDS),
+    TXN("lock", 10, CMD_READONLY, txn_lock, "Lock keys and read them", .kind = CMD_IS_LOCK),
     TXN("prepare", 5, CMD_WRITE | CMD_DENYOOM, txn_prepare, "One part of several that write"),
     TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "The same, where it needs no room"),
     TXN("prepared", 3, CMD_READONLY, txn_prepared, "Is it prepared, or will it ever be?"),
-    TXN("resolve", 3, CMD_WRITE, txn_resolve, "What was decided?"),
-    TXN("state", 3, CMD_READONLY, txn_state, "What is known of it?"),
+    TXN("resolve", 3, CMD_WRITE, txn_resolve, "What was decided?", .kind = CMD_IS_RESOLVE),
+    TXN("state", 3, CMD_READONLY, txn_state, "What is known of it?", .kind = CMD_IS_STATE),
 };
 const size_t txn_command_count = sizeof txn_commands / sizeof *txn_commands;

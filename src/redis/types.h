@@ -2,7 +2,7 @@
  * them too. table.c gathers them.
  *
  * Within an array rows rise by full name, compared as bytes: "name", or "parent|name" for a
- * subcommand ("client" < "client|id" < "command"), since they are found by binary search; a test
+ * subcommand ("client" < "client|id" < "command"), as they are listed for people; a test
  * checks the order. A container ("client") has a row of its own with the flag CMD_CONTAINER and fn
  * NULL; its subcommands may stand in another array than it does ("memory|usage" is data,
  * "memory|doctor" local). */

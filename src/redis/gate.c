@@ -1,0 +1,83 @@
+#include "redis/gate.h"
+#include "redis/multi.h"
+#include "redis/once.h"
+
+#define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
+
+/* What holds whichever way it comes. */
+static bool may_ask(const struct gate *g, const struct command *c, const struct cmd_args *a,
+                    struct reply *out)
+{
+    if (!c || (c->flags & CMD_INTERNAL && g->way != GATE_PEER))
+        return command_unknown(a, out), false;
+    if (!command_check_arity(c, a, out)) return false;
+    if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & CMD_JOINED))
+        return REFUSE(TEXT_NOT_JOINED);
+    return true;
+}
+
+/* What the node answers itself it must answer at once: a reply that comes later would stand beside
+ * EXEC's, and all later ones go to the wrong requests. */
+static bool may_queue(const struct command *c, struct reply *out)
+{
+    bool local = c->flags & CMD_LOCAL;
+    if (local ? !(c->flags & CMD_NOMULTI) : multi_takes(c)) return true;
+    if (local || c->flags & CMD_SYSTEM)
+        return REFUSE("ERR Command not allowed inside a transaction");
+    return REFUSE("ERR '%s' has no key: it is not allowed inside a transaction in this version",
+                  c->name);
+}
+
+static bool may_go(const struct gate *g, const struct command *c, const struct command *inner,
+                   struct reply *out)
+{
+    switch (g->way) {
+    case GATE_MULTI: return inner->kind == CMD_IS_EXEC || may_queue(c, out);
+    case GATE_BEGIN:
+        if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
+            return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);
+        if (c->flags & CMD_LOCAL) return true;
+        if (!may_queue(c, out)) return false;
+        if (g->read_only && c->flags & CMD_WRITE)
+            return REFUSE("ERR '%s' writes, and the transaction was begun READ ONLY", c->name);
+        return true;
+    case GATE_PEER:
+        return c->fn || c->kind == CMD_IS_WAIT || REFUSE("ERR '%s' is not for a group", c->name);
+    default: return true;
+    }
+}
+
+static bool may_trace(const struct command *c, struct reply *out)
+{
+    if (c->kind == CMD_IS_EXEC || multi_takes(c)) return true;
+    return REFUSE(
+        "ERR TRACE follows one command on keys; this one has none, or concerns all groups");
+}
+
+static bool may_have_token(const struct gate *g, struct bytes token, const struct command *c,
+                           const struct cmd_args *a, struct reply *out)
+{
+    if (token.size == 0 || token.size > ONCE_TOKEN_MAX)
+        return REFUSE("ERR a token has 1 to %u bytes", ONCE_TOKEN_MAX);
+    if (c->kind == CMD_IS_EXEC || c->kind == CMD_IS_COMMIT) return true;
+    if (g->way == GATE_MULTI)
+        return REFUSE("ERR inside MULTI only EXEC has a token: IDEMPOTENT token EXEC");
+    if (!multi_takes(c))
+        return REFUSE("ERR IDEMPOTENT is for EXEC, COMMIT and commands on keys, not for '%s'",
+                      c->name);
+    if (c->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("0")))
+        return REFUSE("ERR a script with a token needs a key: the answer is kept beside it");
+    return true;
+}
+
+bool gate_admits(const struct gate *g, const struct command *c, const struct cmd_args *a,
+                 struct reply *out)
+{
+    struct cmd_args rest;
+    if (!may_ask(g, c, a, out)) return false;
+    const struct command *inner = gate_inner(c, a, &rest);
+    if (rest.v == a->v) return may_go(g, c, c, out);
+    if (!may_ask(g, inner, &rest, out) || !may_go(g, c, inner, out)) return false;
+    return c->kind == CMD_IS_TRACE ? may_trace(inner, out)
+                                   : may_have_token(g, a->v[1], inner, &rest, out);
+}
