@@ -74,6 +74,7 @@ check: all
 	tools/format --check
 	tools/tidy
 	tools/purity $(BUILD)
+	tools/layers $(BUILD)
 
 format:
 	tools/format

@@ -1,7 +1,7 @@
 /* Whatever a peer sends: frames, and the messages in them, with the checksum mended so that the
  * decoders behind it are reached. */
 #include "base/hash.h"
-#include "node/wire.h"
+#include "node/wire/wire.h"
 #include "paxos/msg.h"
 
 #include <stdlib.h>

@@ -136,7 +136,7 @@ enum mutant {
     MUTANT_JOB_ORPHANS = 136,     /* snapshots of jobs that are no more stay */
     MUTANT_JOB_STRANDED = 137,    /* who waits for nodes that are gone waits for ever */
     MUTANT_JOB_PIECE_TWICE = 138, /* a piece that comes again is taken again */
-    /* what a node goes by (src/node/clock.c) */
+    /* what a node goes by (src/node/core/clock.c) */
     MUTANT_WALL_CLOCK = 150, /* its own wall clock, whatever that and others say */
     /* stores that fail (src/store, src/shard, src/node) */
     MUTANT_UNREAD_ABSENT = 160, /* a row that cannot be read is none */
@@ -152,7 +152,7 @@ enum mutant {
     MUTANT_STREAM_ACKED = 175, /* what is acknowledged is still its consumer's */
     MUTANT_FIELD_DUE = 176,    /* a field that is to live on goes when it was to */
     MUTANT_FIELD_RISES = 177,  /* a field that was seen gone is there by a slower clock */
-    /* clients that wait for keys (src/node/block.c) */
+    /* clients that wait for keys (src/node/front/block.c) */
     MUTANT_WORD_KEPT = 180,  /* who was told and takes nothing, or not all, tells nobody */
     MUTANT_WORD_YOUNG = 181, /* with a new leader all begin to wait at the same time */
     MUTANT_WORD_HASTY = 182, /* nil is said before all groups were heard */

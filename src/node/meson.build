@@ -1,6 +1,24 @@
-node_lib = static_library('synod_node',
-  'past.c', 'agree.c', 'recover.c', 'rebuild.c', 'scrub.c', 'txn_replica.c',
-  'node.c', 'group.c', 'era.c', 'keep.c', 'life.c', 'peers.c', 'client.c', 'client_admin.c', 'usage.c', 'settings.c', 'call.c', 'request.c', 'room.c', 'budget.c', 'ahead.c', 'away.c', 'block.c', 'dispatch.c', 'spread.c', 'local.c', 'info.c', 'cluster.c', 'status.c', 'trace.c', 'wire.c', 'bulk.c', 'value.c', 'identity.c',
-  'ring.c', 'replica.c', 'join.c', 'driver.c', 'reconcile.c', 'merge.c', 'multi.c', 'once.c', 'script.c', 'restore.c', 'session.c', 'txn.c', 'txn_plan.c', 'txn_eval.c', 'txn_leader.c', 'txn_forget.c', 'txn_list.c', 'txn_trace.c', 'txn_status.c', 'cut.c', 'cut_leader.c', 'pin.c', 'read_ahead.c', 'snapshot.c', 'job_command.c', 'job_owner.c', 'job_effects.c', 'job_ranges.c', 'job_gather.c', 'job_wire.c', 'job_task.c', 'job_step.c', 'job_fetch.c', 'job_stage.c', 'job_output.c', 'job_check.c', 'transfer.c', 'health.c', 'clock.c',
-  include_directories: inc, dependencies: [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson])
-node_dep = declare_dependency(link_with: node_lib, dependencies: [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson])
+# Rooms, each using only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
+node_rooms = {
+  'wire': ['bulk', 'identity', 'value', 'wire'],
+  'core': ['budget', 'clock', 'core', 'peer'],
+  'seat': ['agree', 'check', 'cut_leader', 'era', 'expire', 'flush', 'group', 'keep', 'keys', 'life', 'members', 'pin', 'rebuild',
+    'run', 'scrub', 'trace', 'txn_leader', 'txn_replica'],
+  'call': ['ahead', 'away', 'call', 'line', 'park', 'request', 'room', 'route', 'spread', 'wait'],
+  'coord': ['cut', 'read_ahead', 'session', 'stream', 'txn', 'txn_eval', 'txn_forget', 'txn_list', 'txn_plan', 'txn_recover',
+    'txn_status', 'txn_trace'],
+  'fleet': ['driver', 'found', 'health', 'join', 'merge', 'past', 'peers', 'reconcile', 'recover', 'replica', 'ring', 'transfer'],
+  'work': ['job_check', 'job_effects', 'job_fetch', 'job_gather', 'job_output', 'job_owner', 'job_ranges', 'job_stage',
+    'job_step', 'job_task', 'job_wire'],
+  'front': ['block', 'client', 'client_admin', 'cluster', 'dispatch', 'info', 'job_command', 'local', 'multi', 'once', 'restore',
+    'script', 'send', 'settings', 'snapshot', 'status', 'usage'],
+}
+node_sources = ['node.c', 'turn.c']
+foreach room, names : node_rooms
+  foreach name : names
+    node_sources += room / name + '.c'
+  endforeach
+endforeach
+node_needs = [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson]
+node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_needs)
+node_dep = declare_dependency(link_with: node_lib, dependencies: node_needs)

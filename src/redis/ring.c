@@ -4,7 +4,8 @@
  * write.
  *
  * MAP is what nodes say to each other (CMD_INTERNAL): a node that joins, a leader that reports its
- * group's members, the driver that moves things (node/driver.c). The others are the operator's. */
+ * group's members, the driver that moves things (node/fleet/driver.c). The others are the
+ * operator's. */
 #include "base/mutant.h"
 #include "redis/multi.h"
 #include "redis/once.h"

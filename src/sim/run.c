@@ -1,7 +1,7 @@
 /* A run from its seed to its verdict. */
 #include "sim/members.h"
 
-#include "node/wire.h"
+#include "node/wire/wire.h"
 #include "sim/append.h"
 #include "sim/bank.h"
 #include "sim/cuts.h"

@@ -1,7 +1,7 @@
 #include "cluster.h"
 
 #include "base/mem.h"
-#include "node/wire.h"
+#include "node/wire/wire.h"
 #include "redis/fields.h"
 #include "redis/resp.h"
 #include "ring/ring.h"

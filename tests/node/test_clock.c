@@ -2,7 +2,7 @@
  * good, takes none of them away. */
 #include "cluster.h"
 
-#include "node/clock.h"
+#include "node/core/clock.h"
 
 #define HOUR_MS 3600000ll
 

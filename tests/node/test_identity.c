@@ -1,7 +1,7 @@
 /* The identity file: four copies, of which two must be sound. */
 #include "test.h"
 
-#include "node/identity.h"
+#include "node/wire/identity.h"
 #include "sim/world.h"
 
 struct rig {

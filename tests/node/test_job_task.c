@@ -8,7 +8,7 @@
 #include "base/prng.h"
 #include "job/nursery.h"
 #include "job/task_value.h"
-#include "node/task.h"
+#include "node/work/task.h"
 #include "redis/cut.h"
 
 #include <sys/mount.h>

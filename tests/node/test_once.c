@@ -3,7 +3,7 @@
  * 15495, 3300, 7365, 11298, of four groups. */
 #include "cluster.h"
 
-#include "node/clock.h"
+#include "node/core/clock.h"
 
 #include "base/prng.h"
 

@@ -2,11 +2,11 @@
  * limits, and what hostile peers may not do. */
 #include "cluster.h"
 
-#include "node/clock.h"
+#include "node/core/clock.h"
 
 #include "base/mem.h"
-#include "node/identity.h"
-#include "node/wire.h"
+#include "node/wire/identity.h"
+#include "node/wire/wire.h"
 #include "node_asks.h"
 #include "redis/content.h"
 #include "ring/slot.h"

@@ -2,7 +2,7 @@
  * one. */
 #include "test.h"
 #include "base/prng.h"
-#include "node/wire.h"
+#include "node/wire/wire.h"
 #include "ring/slot.h"
 
 static struct bytes open_one(const struct buf *b, uint8_t type)

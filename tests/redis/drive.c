@@ -25,7 +25,7 @@ static bool write_all(struct bytes s)
     return true;
 }
 
-/* What a node does before a command is evaluated (node/script.c). */
+/* What a node does before a command is evaluated (node/front/script.c). */
 static void resolve_function(struct world *w, struct bytes *name)
 {
     static struct buf text;

@@ -1,0 +1,304 @@
+/* Reads that take long. A command is a function of a view, and one that only reads may as well run
+ * on another thread over a state that stands still: so who walks a million keys or fields, or
+ * compares two long texts, holds up nobody.
+ *
+ * Each read begins on the reactor. Once it has done work for some milliseconds its view refuses
+ * (VIEW_LONG), and it begins again here. The state is one moment's between question and answer: it
+ * is kept once all that was pending is applied, so that a client sees what it wrote itself, and the
+ * answer leaves once the leadership at that moment is confirmed, like that of any read.
+ *
+ * A transaction's client may have been told that it is committed while its effects are not in that
+ * state yet, but in that state are those of who came after it. So whoever is prepared there bars
+ * the keys that the read names, and it begins again; that its keys were free at the leader does not
+ * say so, for that knows of effects that are not applied (seed 70000044). */
+#include "node/call/request.h"
+#include "base/assert.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+#include "redis/fields.h"
+#include "redis/object.h"
+#include "redis/txn.h"
+#include "shard/effects.h"
+#include "shard/keys.h"
+
+#define WORK_MAX (10000 * MS) /* as long as an answer is waited for */
+
+/* ---- rows lent to a command, until it ends ---- */
+
+struct lent_row {
+    struct lent_row *same; /* the next one with this hash */
+    size_t key_size, value_size;
+    uint8_t data[]; /* the key, then the value */
+};
+
+bool lent_before(const struct lent *l, struct bytes key, struct bytes *value)
+{
+    const struct lent_row *row = map_get(&l->rows, hash64(key, 0));
+    while (row && !bytes_equal(bytes_of(row->data, row->key_size), key)) row = row->same;
+    if (row) *value = bytes_of(row->data + row->key_size, row->value_size);
+    return row != NULL;
+}
+
+struct bytes lend(struct lent *l, struct bytes key, struct bytes value)
+{
+    uint64_t hash = hash64(key, 0);
+    struct lent_row *row = mem_alloc(sizeof *row + key.size + value.size + 1);
+    *row = (struct lent_row){map_get(&l->rows, hash), key.size, value.size};
+    memcpy(row->data, key.data, key.size);
+    if (value.size) memcpy(row->data + key.size, value.data, value.size);
+    map_put(&l->rows, hash, row);
+    return bytes_of(row->data + key.size, value.size);
+}
+
+void lent_free(struct lent *l)
+{
+    size_t at = 0;
+    uint64_t hash;
+    void *value;
+    while (map_next(&l->rows, &at, &hash, &value))
+        for (struct lent_row *row = value, *next; row; row = next) {
+            next = row->same;
+            mem_free(row);
+        }
+    map_deinit(&l->rows);
+}
+
+struct away {
+    struct request *r;
+    uint32_t era; /* in which what follows was looked at */
+    uint64_t after;
+    struct space_pin *state; /* NULL: that is not applied yet */
+    struct hold hold;
+    uint16_t slot_lo, slot_hi;
+    int64_t now_ms, keys;
+    uint64_t seed;
+    size_t room, wanted; /* for the reply, by it */
+    /* whoever reads */
+    struct io_work work;
+    struct view view;
+    struct lent lent;
+    struct engine_iter *scan;
+    struct buf lo, hi; /* of the group's rows */
+    bool begun, failed, barred;
+};
+
+void away_free(struct request *r)
+{
+    struct away *a = r->away;
+    if (!a) return;
+    lent_free(&a->lent);
+    if (a->state) space_pin_end(a->state, a->scan);
+    space_pin_free(a->state);
+    buf_deinit(&a->lo), buf_deinit(&a->hi);
+    if (a->begun) view_deinit(&a->view);
+    mem_free(a);
+    r->away = NULL;
+}
+
+/* ---- reading, on any thread ---- */
+
+static enum view_result result_of(struct away *a, enum engine_result r)
+{
+    if (r == ENGINE_FOUND) return VIEW_FOUND;
+    if (r == ENGINE_ABSENT) return VIEW_ABSENT;
+    a->failed = true;
+    return VIEW_MISS;
+}
+
+static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
+                                     view_each *each, void *each_ctx)
+{
+    struct away *a = ctx;
+    ASSERT(!reverse); /* no command does */
+    return result_of(a, space_pin_range(a->state, lo, hi, each, each_ctx));
+}
+
+static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
+{
+    struct away *a = ctx;
+    struct bytes found = {0};
+    if (lent_before(&a->lent, key, value)) return VIEW_FOUND;
+    enum engine_result r =
+        space_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, &found);
+    *value = (struct bytes){0};
+    if (r != ENGINE_FOUND) return result_of(a, r);
+    *value = lend(&a->lent, key, found);
+    return VIEW_FOUND;
+}
+
+static bool prepared_row(void *ctx, struct bytes key, struct bytes value)
+{
+    struct locks *prepared = ctx;
+    struct txn_record r;
+    struct txn_id id;
+    if (txn_row_id(key, &id) && txn_record_get(value, &r) && r.state == TXN_PREPARED)
+        (void)locks_restore(prepared, id, r.start, LOCK_PREPARED, r.items, value, 0);
+    return true;
+}
+
+/* Whether the keys that it names are free in that state. Who names none has waited for all that was
+ * prepared as it came, and `after` covers that. */
+static bool is_barred(struct away *a)
+{
+    const struct request *r = a->r;
+    struct locks prepared = {0};
+    struct buf lo = {0}, hi = {0};
+    if (r->command->flags & CMD_WALK || MUTANT(MUTANT_AWAY_UNDECIDED)) return false;
+    keys_kind(&lo, a->slot_lo, KEYS_TXN);
+    keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
+    (void)source_range(a, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &prepared);
+    bool barred = !txn_admits(&prepared, r->command, &r->args, 0);
+    locks_clear(&prepared);
+    buf_deinit(&lo), buf_deinit(&hi);
+    return barred;
+}
+
+static void run(void *ctx)
+{
+    struct away *a = ctx;
+    struct request *r = a->r;
+    struct view *v = &a->view;
+    struct reply out = {&r->reply, r->version};
+    a->barred = is_barred(a);
+    if (a->barred || a->failed) return;
+    view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed, 0,
+               a->slot_lo, a->slot_hi);
+    v->keys = a->keys;
+    v->work_max = WORK_MAX;
+    v->reply = &r->reply;
+    v->reply_max = a->room;
+    r->command->fn(v, &r->args, &out);
+    lent_free(&a->lent); /* the reply may wait for long */
+    a->wanted = seat_reply_wants(v, 0);
+}
+
+/* ---- the answer ---- */
+
+/* What it met that has expired is deleted, as by any read (G9): what was seen gone stays gone. */
+static void expire(void *ctx, struct view *v)
+{
+    struct away *a = ctx;
+    const struct group *g = a->r->node->group[a->r->group];
+    struct reader r = reader_of(buf_bytes(&a->view.effects));
+    struct effect e;
+    struct object o;
+    while (effects_next(&r, &e) == 1) {
+        bool changed = e.op == EFFECT_DEL || e.op == EFFECT_PUT;
+        if (!changed || e.key.size < KEYS_META_HEAD || e.key.data[2] != KEYS_META) continue;
+        struct bytes key = keys_user(e.key, KEYS_META_HEAD);
+        if (locks_bar(&g->locks, key, LOCK_EXCLUSIVE)) continue;
+        (void)object_get(v, key, &o);
+        fields_sweep(v, key);
+    }
+}
+
+/* False: it cannot be written now. */
+static bool expired(struct away *a)
+{
+    struct request *r = a->r;
+    struct node *n = r->node;
+    struct group *g = n->group[r->group];
+    struct shard_task task = {.run = expire, .ctx = a, .block = true};
+    uint64_t saw;
+    if (!view_wrote(&a->view)) return true;
+    if (a->era != g->era || !group_begins(g)) return false;
+    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), a->seed, &saw) != SHARD_DONE)
+        return false;
+    if (!view_wrote(&n->view)) return true;
+    a->hold = group_hold(g, saw, true);
+    a->hold.upto = g->shard->upto;
+    return true;
+}
+
+static void done(void *ctx)
+{
+    struct away *a = ctx;
+    struct request *r = a->r;
+    struct node *n = r->node;
+    struct group *g = n->group[r->group];
+    struct reply out = {&r->reply, r->version};
+    node_begin(n);
+    io_doing(n->io, r->command->name, r->group);
+    r->state = REQUEST_WAITING;
+    if (r->gone) {
+        request_free(r);
+        return;
+    }
+    if (a->failed && rebuild_unread(g)) { /* another replica is about to lead */
+        away_free(r);
+        return;
+    }
+    if (a->barred) {
+        away_free(r);
+        group_retry(g); /* again */
+        return;
+    }
+    if (a->view.refused == VIEW_REPLY_TOO_LARGE && a->room < REPLY_MAX) {
+        n->reply_wanted = a->wanted;
+        away_free(r);
+        room_lacks(r);
+        return;
+    }
+    if (a->failed || a->view.refused) {
+        buf_clear(&r->reply);
+        if (a->failed)
+            seat_reply_failed(&out);
+        else
+            seat_reply_refused(&out, &a->view, 0);
+    } else if (!expired(a)) {
+        away_free(r);
+        group_retry(g); /* again */
+        return;
+    }
+    r->hold = a->hold;
+    seat_count(n, r->command, &a->view);
+    away_free(r);
+    g->load++;
+    request_evaluated(r);
+}
+
+/* ---- the state ---- */
+
+static struct away *away_new(struct request *r, const struct group *g)
+{
+    struct away *a = mem_zalloc(sizeof *a);
+    *a = (struct away){.r = r, .era = g->era, .after = g->shard->written_high};
+    return a;
+}
+
+static void keep_state(struct away *a, struct group *g)
+{
+    struct shard *s = g->shard;
+    a->state = space_pin_new(s->space);
+    a->hold = group_hold(g, 0, false);
+    a->hold.upto = s->applied;
+    a->slot_lo = s->slot_lo;
+    a->slot_hi = s->slot_hi;
+    keys_slot(&a->lo, s->slot_lo);
+    keys_slot(&a->hi, s->slot_hi);
+    a->now_ms = group_time_ms(g);
+    a->keys = s->keys;
+    a->seed = prng_u64(&g->node->random);
+}
+
+void away_look(struct request *r, struct group *g)
+{
+    if (r->away && r->away->era != g->era) away_free(r);
+    if (!r->away) r->away = away_new(r, g);
+    struct away *a = r->away;
+    if (g->shard->applied < a->after) return;
+    if (!a->state) keep_state(a, g);
+    if (!space_pin_settle(a->state)) { /* its memory is written to: until it is flushed */
+        (void)group_flush(g);
+        if (!space_pin_settle(a->state)) return;
+    }
+    buf_clear(&r->reply);
+    view_init(&a->view);
+    a->begun = true;
+    a->room = room_now(r);
+    a->work = (struct io_work){.run = run, .done = done, .ctx = a, .asked = true};
+    r->state = REQUEST_FETCHING;
+    g->node->stats.reads_away++;
+    io_work(g->node->io, &a->work);
+}

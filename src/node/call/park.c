@@ -1,0 +1,65 @@
+/* At a leader: a SYNOD AWAIT that finds nothing waits in the key table until one of its keys is
+ * written (redis/await.h, front/block.c). */
+#include "node/call/request.h"
+#include "base/hash.h"
+#include "redis/await.h"
+
+void park_note_age(struct request *q)
+{
+    if (!q->waits_since || MUTANT(MUTANT_WORD_YOUNG)) return;
+    struct buf waited = {0};
+    buf_u64(&waited, q->node->now - q->waits_since);
+    memcpy((void *)q->args.v[2].data, waited.data, waited.size); /* the request's own copy */
+    buf_deinit(&waited);
+}
+
+/* Of those who take something one is told, of those who only read all are. */
+static uint64_t class_of(const struct await_item *item)
+{
+    switch (item->kind) {
+    case 's':
+    case 'S': return 0;
+    case 'g': return hash64(item->what, 0) | 1u << 8;
+    default: return item->kind | 0x20u; /* in small letters */
+    }
+}
+
+static void park_item(void *ctx, const struct await_item *item)
+{
+    struct waits_item i = {item->key, class_of(item)};
+    buf_append(ctx, &i, sizeof i);
+}
+
+void park_begin(struct request *r, struct group *g)
+{
+    struct buf items = {0};
+    park_note_age(r);
+    struct reader in = reader_of(r->args.v[2]);
+    uint64_t waited = reader_u64(&in),
+             now = r->origin ? r->came : r->node->now; /* when it said so */
+    await_asked(&r->args, park_item, &items);
+    list_remove(&r->link);
+    r->deadline = UINT64_MAX;
+    r->misses = 0;
+    request_rests(r, true);
+    r->waiter = waits_add(&g->waits, r, waited < now ? now - waited : 0,
+                          (const struct waits_item *)(const void *)items.data,
+                          (uint32_t)(items.size / sizeof(struct waits_item)));
+    buf_deinit(&items);
+}
+
+void park_end(struct request *r)
+{
+    struct group *g = r->node->group[r->group];
+    if (!r->waiter) return;
+    waits_drop(&g->waits, r->waiter);
+    r->waiter = NULL;
+    request_wait(r, g);
+    group_retry(g);
+}
+
+void park_woken(void *ctx, void *who)
+{
+    (void)ctx;
+    park_end(who);
+}

@@ -1,0 +1,946 @@
+/* Commands on their way. A command for a group that is led here is evaluated at once; otherwise it
+ * becomes a request: it waits (for a leader, for room, for a block from the disk), or is forwarded
+ * to the leader's node, or is spread over all groups.
+ *
+ * Order. Commands of one client to one group are done in the order in which they came: those
+ * forwarded travel one connection and are evaluated as they arrive; one that cannot be evaluated
+ * yet stops what comes behind it from the same client (`barrier` here, the group's waiting list at
+ * the leader); what came back after a change of leader is sent again one by one, and none before
+ * all that is under way to its group came back. */
+#include "node/call/request.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "redis/await.h"
+#include "redis/content.h"
+#include "redis/cut.h"
+#include "redis/job.h"
+#include "redis/multi.h"
+#include "redis/once.h"
+#include "redis/script.h"
+#include "redis/txn.h"
+#include "redis/types.h"
+#include "shard/keys.h"
+
+#include <stdio.h>
+
+#define MISSES_MAX                                                                                 \
+    12 /* then the reactor itself reads: a value larger than every cache would miss for ever */
+#define FETCH_KEYS     1024u
+#define BARRED_SPARE   (1000 * MS)
+#define DEADLINES_REST 1000u /* ns, for each request: a look takes a few per cent of that */
+#define SPARES_MAX     1024u /* requests that ended serve again: forwarding allocates nothing, */
+#define SPARE_BYTES    1024u /* as long as arguments and reply are no larger than this */
+
+/* ---- making and ending ---- */
+
+struct request *request_new(struct node *n)
+{
+    struct list *spare = list_pop(&n->spare_requests);
+    struct request *r = spare ? LIST_OF(spare, struct request, all) : mem_zalloc(sizeof *r);
+    if (spare) {
+        n->spare_count--;
+        memset(r, 0, offsetof(struct request, bytes));
+        buf_clear(&r->bytes);
+        buf_clear(&r->reply);
+    }
+    r->node = n;
+    r->id = ++n->request_id;
+    r->came = n->now;
+    r->hold = HOLD_NONE;
+    r->room = REPLY_MAX;
+    list_init(&r->link);
+    list_init(&r->wants);
+    list_init(&r->behind);
+    list_push(&n->requests, &r->all);
+    n->request_count++;
+    return r;
+}
+
+void request_rests(struct request *r, bool rests)
+{
+    struct node *n = r->node;
+    if (r->rests == rests) return;
+    r->rests = rests;
+    n->request_count += rests ? -1u : 1u;
+    list_remove(&r->all);
+    list_push(rests ? &n->resting : &n->requests, &r->all);
+}
+
+static size_t args_size(const struct cmd_args *a)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < a->count; i++) size += a->v[i].size;
+    return size;
+}
+
+/* The request's own copy of the arguments: an array of slices, and behind it, or if they are large
+ * in memory that others may hold too, their bytes. */
+void request_take(struct request *r, const struct command *cmd, const struct cmd_args *a,
+                  uint8_t version)
+{
+    size_t size = args_size(a), array = a->count * sizeof *a->v;
+    bool large = size > BULK_FROM;
+    ASSERT(!r->memory);
+    struct bytes *v = (struct bytes *)(void *)buf_reserve(&r->bytes, array + (large ? 0 : size));
+    if (large) r->memory = value_room(size);
+    uint8_t *at = large ? r->memory->data : r->bytes.data + array;
+    for (uint32_t i = 0; i < a->count; i++) {
+        v[i] = bytes_of(at, a->v[i].size);
+        if (a->v[i].size) memcpy(at, a->v[i].data, a->v[i].size);
+        at += a->v[i].size;
+    }
+    r->args = (struct cmd_args){v, a->count};
+    r->command = cmd;
+    r->version = version;
+    r->writes = (cmd->flags & CMD_WRITE) != 0;
+    r->deadline = r->node->now + REQUEST_DEADLINE;
+    if (r->client) client_hold_bytes(r->client, r, array + size);
+}
+
+struct request *request_parent(struct client *c, const struct command *cmd,
+                               const struct cmd_args *a)
+{
+    struct request *r = client_request(c);
+    if (c->async == 1) c->async_epoch = c->node->leader_epoch;
+    request_take(r, cmd, a, c->version);
+    r->group = UINT32_MAX;
+    r->state = REQUEST_RUNNING;
+    c->barrier = r;
+    return r;
+}
+
+/* Its answer, should one come, is for nobody. */
+static void unmap(struct request *r)
+{
+    if (!r->mapped) return;
+    map_remove(&r->node->requests_by_id, r->id);
+    r->mapped = false;
+    room_settle(r);
+}
+
+static void request_end(struct request *r)
+{
+    buf_deinit(&r->bytes);
+    buf_deinit(&r->reply);
+    mem_free(r);
+}
+
+void request_free(struct request *r)
+{
+    trace_end(r->timeline);
+    if (r->waiter) waits_drop(&r->node->group[r->group]->waits, r->waiter);
+    if (r->blocked) r->node->call->ends(r);
+    order_passes(r);
+    away_free(r);
+    ahead_free(r);
+    value_release(r->memory);
+    list_remove(&r->all);
+    r->node->request_count -= !r->rests;
+    list_remove(&r->link);
+    unmap(r);
+    buf_deinit(&r->fetch.lo);
+    buf_deinit(&r->fetch.hi);
+    buf_deinit(&r->fetch.more);
+    struct node *n = r->node;
+    bool large = r->bytes.capacity > SPARE_BYTES || r->reply.capacity > SPARE_BYTES;
+    if (large || n->spare_count >= SPARES_MAX) {
+        request_end(r);
+    } else {
+        list_push_front(&n->spare_requests, &r->all);
+        n->spare_count++;
+    }
+}
+
+/* A group's waiting list may hold requests of the same asker behind this one; a parent's children
+ * are in many. */
+void request_nudge(struct request *r)
+{
+    struct node *n = r->node;
+    if (r->group < n->group_count && !list_empty(&n->group[r->group]->waiting))
+        group_retry(n->group[r->group]);
+    for (uint32_t g = 0; r->children && g < n->group_count; g++)
+        if (!list_empty(&n->group[g]->waiting)) group_retry(n->group[g]);
+}
+
+/* The client's barrier is gone: the next of its requests that waits becomes it, so that nothing new
+ * overtakes them. */
+static void barrier_next(struct client *c)
+{
+    struct request *next = NULL;
+    for (uint32_t i = 0; c->async > 1 && i < c->answer_count && !next; i++) {
+        struct request *o = c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        if (o && o->state == REQUEST_WAITING) next = o;
+    }
+    if (next) {
+        c->barrier = next;
+        request_nudge(next);
+    } else {
+        client_unblock(c);
+    }
+}
+
+/* What is read of a traced reply goes to the client as an array of lines and the command's own
+ * reply, or to the coordinator apart. `wire` is text and reply as above. */
+void trace_reply(struct request *r, struct bytes wire)
+{
+    struct node *n = r->node;
+    struct buf whole = {0}, text = {0};
+    struct reader in = reader_of(wire);
+    struct bytes report = reader_take(&in, reader_u32(&in)),
+                 reply = bytes_of(in.at, reader_left(&in));
+    const struct group *g = n->group[r->group];
+
+    if (in.bad) reply = wire, report = (struct bytes){0}; /* an error, sent as it is */
+    if (r->report) {
+        buf_append_bytes(r->report, report);
+        buf_append_bytes(&r->reply, reply);
+        return;
+    }
+    buf_printf(&text, "hash: slot %u, group %u (slots %u-%u)\n", r->slot, r->group, g->slot_lo,
+               g->slot_hi - 1);
+    buf_printf(&text, "route: asked node %u, leader node %u%s\n", n->identity.node,
+               group_leader_node(g), group_leader_node(g) == n->identity.node ? "" : ", forwarded");
+    buf_append_bytes(&text, report);
+    buf_printf(&text, "total at node %u: %.1f us\n", n->identity.node,
+               (double)(io_now(n->io) - r->began) / 1000.0);
+    trace_put_lines(&(struct reply){&whole, r->version}, buf_bytes(&text), reply);
+    buf_deinit(&text);
+    buf_deinit(&r->reply);
+    r->reply = whole;
+}
+
+/* A traced reply carries the leader's report in front (trace.c). */
+static void wrap_traced(struct request *r)
+{
+    struct buf report = {0}, whole = {0};
+    if (r->report) {
+        if (r->timeline) trace_report(r->node, r->timeline, r->report);
+        return;
+    }
+    if (r->timeline) trace_report(r->node, r->timeline, &report);
+    buf_u32(&whole, (uint32_t)report.size);
+    buf_append_bytes(&whole, buf_bytes(&report));
+    buf_append_bytes(&whole, buf_bytes(&r->reply));
+    buf_deinit(&report);
+    if (r->origin) {
+        buf_deinit(&r->reply);
+        r->reply = whole;
+    } else {
+        trace_reply(r, buf_bytes(&whole));
+        buf_deinit(&whole);
+    }
+}
+
+/* That this try was refused says nothing of the one before. */
+static void keep_doubt(struct request *r)
+{
+    if (request_outcome(r).status == OUTCOME_DONE) return;
+    buf_clear(&r->reply);
+    reply_error(&(struct reply){&r->reply, r->version}, TEXT_UNKNOWN);
+    r->refused = false;
+}
+
+void request_done(struct request *r)
+{
+    struct node *n = r->node;
+    ASSERT(r->state != REQUEST_FETCHING && r->state != REQUEST_DONE);
+    if (r->doubt) keep_doubt(r);
+    if (r->command->flags & CMD_LIBRARY && r->writes) n->scripts.changed_at = n->now;
+    if (r->traced && r->state != REQUEST_FORWARDED) wrap_traced(r);
+    r->state = REQUEST_DONE;
+    order_passes(r);
+    list_remove(&r->link);
+    unmap(r);
+    if (r->client && n->call->keeps(r)) return;
+    request_nudge(r);
+    if (r->upto) *r->upto = r->hold.upto;
+    if (r->parent) {
+        spread_child_done(r->parent, r);
+        request_free(r);
+    } else if (r->origin) {
+        if (r->origin_conn)
+            peer_put_reply(n->peers[r->origin],
+                           &(struct wire_reply){.id = r->origin_id,
+                                                .status = WIRE_DONE,
+                                                .upto = r->hold.upto,
+                                                .reply = buf_bytes(&r->reply)});
+        request_free(r);
+    } else if (r->done) {
+        r->done(r->done_ctx, request_outcome(r));
+        request_free(r);
+    } else if (r->client) {
+        if (list_empty(&r->client->waiting)) list_push(&n->waiting, &r->client->waiting);
+        n->advanced = true;
+        client_reserve(r, r->reply.size);
+        if (r->client->barrier == r)
+            barrier_next(r->client);
+        else if (r->client->barrier)
+            request_nudge(r->client->barrier);
+    } else {
+        request_free(r);
+    }
+}
+
+/* Only for what was certainly not done (request_status has the other case). */
+static void request_error(struct request *r, const char *text)
+{
+    r->refused = true;
+    buf_clear(&r->reply);
+    reply_error(&(struct reply){&r->reply, r->version}, text);
+    request_done(r);
+}
+
+/* Nothing new of its client is done before this is settled. */
+static void wait_again(struct request *r)
+{
+    ASSERT(r->group < r->node->group_count);
+    request_wait(r, r->node->group[r->group]);
+    if (r->client && !r->client->barrier) r->client->barrier = r;
+}
+
+bool request_asks_again(struct request *r)
+{
+    if (r->command->kind != CMD_IS_ONCE || r->gone || r->node->now >= r->deadline) return false;
+    r->doubt = true;
+    return true;
+}
+
+void request_status(struct request *r, enum wire_status status)
+{
+    if (r->origin) {
+        if (r->origin_conn)
+            peer_put_reply(r->node->peers[r->origin],
+                           &(struct wire_reply){.id = r->origin_id, .status = (uint8_t)status});
+        request_nudge(r);
+        request_free(r);
+        return;
+    }
+    if (status == WIRE_UNKNOWN && request_asks_again(r)) {
+        wait_again(r);
+        return;
+    }
+    if (status == WIRE_UNKNOWN)
+        r->node->stats.unknown++;
+    else
+        r->node->stats.not_done++;
+    buf_clear(&r->reply);
+    reply_error(&(struct reply){&r->reply, r->version},
+                status == WIRE_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
+    r->refused = status != WIRE_UNKNOWN;
+    request_done(r);
+}
+
+/* ---- evaluating ---- */
+
+static void request_fetched(void *ctx, struct space_fetch *f);
+
+static void want_key(void *ctx, struct bytes key)
+{
+    struct buf *keys = ctx, meta = {0};
+    keys_meta(&meta, slot_of(key), key);
+    buf_blob(keys, buf_bytes(&meta));
+    buf_deinit(&meta);
+}
+
+static void want_item(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    if (mode != LOCK_RECORD) want_key(ctx, key);
+}
+
+/* Who misses one of many keys will miss others: they are fetched in one go. */
+static void want_more(struct request *r)
+{
+    buf_clear(&r->fetch.more);
+    if (r->misses > 1 || seat_may_read_away(r->command) ||
+        (r->args.count < 8 && !txn_is(r->command)))
+        return;
+    if (r->command->kind == CMD_IS_LOCK && locks_items_sound(r->args.v[9]))
+        locks_items(r->args.v[9], want_item, &r->fetch.more);
+    else if (r->command->first)
+        (void)command_keys(r->command, &r->args, want_key, &r->fetch.more);
+}
+
+void request_fetch(struct request *r, struct group *g)
+{
+    struct view *v = &r->node->view;
+    want_more(r);
+    r->state = REQUEST_FETCHING;
+    buf_clear(&r->fetch.lo);
+    buf_clear(&r->fetch.hi);
+    buf_append_bytes(&r->fetch.lo, buf_bytes(&v->miss_lo));
+    buf_append_bytes(&r->fetch.hi, buf_bytes(&v->miss_hi));
+    r->fetch.limit =
+        FETCH_KEYS << 2 * (r->misses < 8 ? r->misses
+                                         : 8); /* a long range is fetched in few, growing steps */
+    r->fetch.reverse = v->miss_reverse;
+    r->fetch.done = request_fetched;
+    r->fetch.ctx = r;
+    space_fetch(g->shard->space, &r->fetch);
+}
+
+static bool locks_sooner(const struct request *r, const struct request *other)
+{
+    return r->command && r->command->kind == CMD_IS_LOCK && other->command &&
+           other->command->kind == CMD_IS_LOCK && txn_start(&r->args) < txn_start(&other->args);
+}
+
+/* Where a request that must wait stands: in its group's list, in order; a LOCK before those of
+ * younger transactions, which it would have to end else, once they have what both want. */
+void request_wait(struct request *r, struct group *g)
+{
+    struct list *before = &g->waiting;
+    list_remove(&r->link);
+    r->state = REQUEST_WAITING;
+    while (before->prev != &g->waiting &&
+           locks_sooner(r, LIST_OF(before->prev, struct request, link)))
+        before = before->prev;
+    list_push(before, &r->link);
+    group_busy(g);
+}
+
+/* ... and is looked at in this turn. */
+void request_start(struct request *r, uint32_t group)
+{
+    r->group = group;
+    request_wait(r, r->node->group[group]);
+    group_retry(r->node->group[group]);
+}
+
+/* Something of its client that came later was done, or may be, in the group that it was for. */
+static bool later_began(const struct request *r)
+{
+    const struct client *c = r->client;
+    for (uint32_t i = 0; c && i < c->answer_count; i++) {
+        const struct request *o =
+            c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        if (o && o->seq > r->seq && o->group == r->group && o->state != REQUEST_WAITING &&
+            !o->refused)
+            return true;
+    }
+    return false;
+}
+
+/* A script came to keys of other groups, so it becomes a transaction over groups: where its client
+ * is. That script begins as one from then on. */
+static void went_abroad(struct request *r)
+{
+    if (r->origin) {
+        request_status(r, WIRE_FOREIGN);
+        return;
+    }
+    script_note_abroad(r->node, r->command, &r->args, true);
+    if (r->gone)
+        request_free(r);
+    else if (later_began(r))
+        request_error(r, "TRYAGAIN the script came to keys of other groups that it did not "
+                         "declare, and what was sent behind it was done first; nothing of it was "
+                         "done, send it again");
+    else
+        r->node->call->abroad(r);
+}
+
+void request_evaluated(struct request *r)
+{
+    struct node *n = r->node;
+    if (r->timeline) trace_evaluated(n, r->timeline, r->hold.read_seq ? 0 : r->hold.position);
+    order_passes(r);
+    list_remove(&r->link);
+    list_push(&n->remote, &r->link);
+    r->state = REQUEST_RUNNING;
+}
+
+/* In a later step: its arguments may still be those of a frame (request_remote). */
+static enum attempt goes_away(struct request *r, struct group *g)
+{
+    r->lengthy = true;
+    group_retry(g);
+    return ATTEMPT_WAITS;
+}
+
+enum attempt request_evaluate(struct request *r, struct group *g)
+{
+    struct node *n = r->node;
+    r->barred = false;
+    if (!group_begins(g) && !txn_answers_sealed(g, r->command)) return ATTEMPT_WAITS;
+    if (seat_refuses_full(n, r->command, &r->args)) {
+        n->stats.refused_full++;
+        request_error(r, TEXT_FULL);
+        return ATTEMPT_OVER;
+    }
+    if (!(r->command->flags & (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP)) && !budget_left(n)) {
+        n->stats.refused_memory++;
+        request_error(r, TEXT_MEMORY);
+        return ATTEMPT_OVER;
+    }
+    if (!group_has_slots_of(g, r)) {
+        if (!r->origin) return ATTEMPT_WAITS; /* for the map to say where it is now */
+        request_status(r, WIRE_NOT_DONE);
+        return ATTEMPT_OVER;
+    }
+    if (r->writes && !group_can_write(g)) return ATTEMPT_WAITS;
+    if (!txn_may_run(g, r->command, &r->args, r->came)) {
+        r->barred = !txn_is(r->command);
+        return ATTEMPT_WAITS;
+    }
+    if (r->wait_replicas) return wait_evaluate(r, g, n->now >= r->deadline);
+    if (!ahead_write(r, g)) return ATTEMPT_WAITS;
+    if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
+    if (r->lengthy) {
+        away_look(r, g);
+        return ATTEMPT_WAITS;
+    }
+    buf_clear(&r->reply);
+    struct run_options o = {r->version, r->misses >= MISSES_MAX, room_now(r), ahead_content(r)};
+    switch (seat_run(g, r->command, &r->args, o, &r->reply, &r->hold)) {
+    case RAN_MISSED:
+        if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
+        request_fetch(r, g);
+        return ATTEMPT_WAITS;
+    case RAN_LONG: return goes_away(r, g);
+    case RAN_LOCKED: r->barred = true; return ATTEMPT_WAITS;
+    case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
+    case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
+    case RAN_UNREAD: return ATTEMPT_WAITS;
+    case RAN_FOREIGN: went_abroad(r); return ATTEMPT_OVER;
+    case RAN_DONE: break;
+    }
+    if (await_is_word(r->command, buf_bytes(&r->reply))) r->hold = HOLD_NONE;
+    request_evaluated(r);
+    return ATTEMPT_OVER;
+}
+
+static void request_fetched(void *ctx, struct space_fetch *f)
+{
+    struct request *r = ctx;
+    struct node *n = r->node;
+    node_begin(n);
+    r->state = REQUEST_WAITING;
+    if (f->result == ENGINE_E_IO && !rebuild_unread(n->group[r->group])) {
+        buf_clear(&r->reply);
+        seat_reply_failed(&(struct reply){&r->reply, r->version});
+        r->refused = true;
+        request_done(r);
+        return;
+    }
+    if (r->gone) {
+        request_free(r);
+        return;
+    }
+    group_retry(n->group[r->group]);
+}
+
+/* ---- forwarding ---- */
+
+/* A transaction's parts are in nobody's order: one may wait for locks that another lets go of. Nor
+ * are jobs: one must not wait for what another publishes; nor those who wait for keys, nor what is
+ * asked of all groups for nobody's client. */
+uint64_t request_asker(const struct request *r)
+{
+    if (r->client) return r->client->id;
+    bool alone = txn_is(r->command) || job_is(r->command) || await_is(r->command);
+    if (alone) return 1ull << 63 | r->id;
+    if (!r->parent) return 0;
+    return r->parent->client ? r->parent->client->id : 1ull << 63 | r->id;
+}
+
+bool request_forward(struct request *r, struct group *g)
+{
+    struct node *n = r->node;
+    struct bytes v[3];
+    char text[24];
+    uint16_t leader = group_leader_node(g);
+    if (!leader || leader == n->identity.node || !peer_out_large(n, leader)) return false;
+    park_note_age(r);
+
+    struct wire_command w = {.id = r->id,
+                             .client = request_asker(r),
+                             .group = g->id,
+                             .slot_lo = r->slot_hi ? r->slot : 0,
+                             .slot_hi = r->slot_hi,
+                             .version = r->version,
+                             .traced = r->traced,
+                             .room = r->room,
+                             .memory = r->memory,
+                             .args = r->args};
+    if (r->wait_replicas) {
+        wait_arguments(r, v, text);
+        w.args = (struct cmd_args){v, 3};
+    }
+    peer_put_command(n->peers[leader], &w);
+    away_free(r);
+    list_remove(&r->link);
+    list_push(&n->peers[leader]->forwarded, &r->link);
+    map_put(&n->requests_by_id, r->id, r);
+    r->mapped = true;
+    r->sent_to = leader;
+    r->state = REQUEST_FORWARDED;
+    n->stats.forwarded++;
+    return true;
+}
+
+/* The map may have moved what it is for since it was sent. */
+static bool same_group(const struct request *a, const struct request *b)
+{
+    const uint32_t *now = a->node->slot_group;
+    return (a->keyed ? now[a->slot] : a->group) == (b->keyed ? now[b->slot] : b->group);
+}
+
+/* Of what came later only that of its own group is waited for: elsewhere something may wait for
+ * room, which it gets once all before it is answered (room.c). Who finds that in its own group
+ * comes too late (client_did_later). */
+bool request_follows(const struct client *c, const struct request *r)
+{
+    for (uint32_t i = 0; i < c->answer_count; i++) {
+        const struct request *o =
+            c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        if (!o || o == r || o->state == REQUEST_DONE) continue;
+        if (o->seq < r->seq) return true;
+        bool waits = o->state == REQUEST_WAITING || (o->children && !o->begun);
+        if (!waits && same_group(o, r)) return !o->wanted;
+    }
+    return false;
+}
+
+/* Something of its group; or its leader keeps it, to do it when there is room for the reply. */
+static bool client_did_later(const struct client *c, const struct request *r)
+{
+    for (uint64_t seq = r->seq + 1; seq < c->answer_seq + c->answer_count; seq++) {
+        const struct request *o = c->answers[(c->answer_head + (uint32_t)(seq - c->answer_seq)) &
+                                             (c->answer_capacity - 1)]
+                                      .request;
+        if (!o || !same_group(o, r)) continue;
+        if (o->state == REQUEST_DONE ? !o->refused : o->wanted > 0) return true;
+    }
+    return false;
+}
+
+/* It was merged into another, which its members did only once all of them had everything on disk.
+ * What concerns all groups has perhaps met its heir before it had its data. */
+static void group_is_gone(struct request *r)
+{
+    if (r->wait_replicas)
+        request_wait_answer(r, r->wait_replicas - 1);
+    else
+        request_status(r, WIRE_NOT_DONE);
+}
+
+/* One try at a waiting request. */
+static void request_try(struct request *r, struct group *g)
+{
+    if (r->state != REQUEST_WAITING) return;
+    if (r->gone) {
+        request_free(r);
+        return;
+    }
+    if (r->called_off) {
+        request_error(r, TXN_LOST);
+        return;
+    }
+    if (r->slot_hi && !r->origin) spread_narrow(r);
+    if (r->keyed && !r->origin && g->node->slot_group[r->slot] != g->id) { /* it was split off */
+        request_start(r, g->node->slot_group[r->slot]);
+        return;
+    }
+    if (r->wait_replicas && r->parent && r->parent->gone) {
+        request_wait_answer(r, 0);
+        return;
+    }
+    if (!r->keyed && (g->heir || ring_is_merged_away(&g->row))) {
+        group_is_gone(r);
+        return;
+    }
+    const struct request *asked = r->parent ? r->parent : r;
+    if (asked->client && request_follows(asked->client, asked)) return;
+    if (r->parent) r->parent->begun = true;
+    if (r->client && r->sent && client_did_later(r->client, r)) {
+        request_status(r, WIRE_NOT_DONE);
+        return;
+    }
+    if (group_serves(g)) {
+        bool begins = group_begins(g) || txn_answers_sealed(g, r->command);
+        if (!begins || (r->writes && !group_can_write(g)))
+            return; /* cheaper than the next question */
+        if (!r->large && (!r->client || client_takes(r->client, r))) (void)request_evaluate(r, g);
+        return;
+    }
+    if (r->origin) {
+        request_status(r, WIRE_NOT_DONE);
+        return;
+    }
+    if (request_forward(r, g)) r->sent = true;
+}
+
+void request_retry_group(struct group *g)
+{
+    struct list *before = &g->waiting;
+    for (struct list *l; (l = before->next) != &g->waiting;) {
+        request_try(LIST_OF(l, struct request, link), g);
+        if (g->node->dead) return;
+        if (before->next == l) before = l; /* else what came behind it has its place */
+    }
+}
+
+/* ---- from peers ---- */
+
+void request_remote(struct peer *p, struct io_conn *conn, const struct wire_command *w,
+                    struct value *frame)
+{
+    struct node *n = p->node;
+    struct group *g = group_named(n, w->group);
+    const struct command *cmd = command_find(&w->args, NULL);
+    struct reply none = {&n->scratch2, w->version};
+
+    n->stats.forwarded_in++;
+    buf_clear(&n->scratch2);
+    int64_t wait = 0, timeout = 0;
+    bool admitted = gate_admits(&(struct gate){GATE_PEER}, cmd, &w->args, &none);
+    bool waits = admitted && cmd->kind == CMD_IS_WAIT;
+    if (waits)
+        admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
+                   timeout >= 0;
+    if (!admitted || !g || !group_serves(g)) {
+        peer_put_reply(p, &(struct wire_reply){.id = w->id, .status = WIRE_NOT_DONE});
+        return;
+    }
+    struct request *r = request_new(n);
+    r->origin = p->id;
+    r->origin_conn = conn;
+    r->origin_id = w->id;
+    r->origin_client = w->client;
+    r->group = g->id;
+    r->command = cmd;
+    r->args = w->args;
+    r->version = w->version;
+    r->writes = (cmd->flags & CMD_WRITE) != 0;
+    r->deadline = n->now + REQUEST_DEADLINE;
+    r->traced = w->traced;
+    int32_t slot = route_slot(n, cmd, &w->args);
+    r->keyed = slot >= 0 || w->slot_hi;
+    r->slot = slot >= 0 ? (uint16_t)slot : w->slot_lo;
+    r->slot_hi = slot >= 0 ? 0 : w->slot_hi;
+    if (waits) r->wait_replicas = wait_count(g, wait);
+    if (waits) r->deadline = wait_deadline(n, timeout);
+    r->room = w->room < REPLY_MAX ? (size_t)w->room : REPLY_MAX;
+    if (!order_follows(r)) {
+        request_wait(r, g);
+        bool in_turn = cmd->kind != CMD_IS_LOCK || !g->retry_waiting;
+        if (in_turn && request_evaluate(r, g) == ATTEMPT_OVER) return;
+        order_waits(r);
+    }
+    /* It waits: the frame's bytes do not, unless it is all that is in them. */
+    struct cmd_args borrowed = r->args;
+    uint64_t deadline = r->deadline;
+    if (frame && args_size(&borrowed) > BULK_FROM) {
+        size_t array = borrowed.count * sizeof *borrowed.v;
+        r->args.v = memcpy(buf_reserve(&r->bytes, array), borrowed.v, array);
+        r->memory = value_keep(frame);
+        return;
+    }
+    request_take(r, cmd, &borrowed, w->version);
+    r->deadline = deadline;
+}
+
+static void remote_ready(struct request *r, enum hold_state state)
+{
+    if (state == HOLD_READY)
+        request_done(r);
+    else if (r->origin)
+        request_status(r, state == HOLD_UNKNOWN ? WIRE_UNKNOWN : WIRE_NOT_DONE);
+    else if (state == HOLD_UNKNOWN)
+        request_status(r, WIRE_UNKNOWN);
+    else
+        wait_again(r); /* mine, with its arguments: it is simply tried again */
+}
+
+/* Requests that were evaluated here, and may be answered by now. */
+void request_release_remote(struct node *n)
+{
+    struct list *next;
+    for (struct list *l = n->remote.next; l != &n->remote; l = next) {
+        next = l->next;
+        struct request *r = LIST_OF(l, struct request, link);
+        enum hold_state state = group_hold_state(n, &r->hold);
+        if (state == HOLD_WAIT) continue;
+        remote_ready(r, state);
+    }
+}
+
+/* The leader says how far its log goes that the reply tells of. */
+static void note_seen(struct request *r, uint64_t upto)
+{
+    struct group *g = group_named(r->node, r->group);
+    struct client *c = r->parent ? r->parent->client : r->client;
+    r->hold.upto = upto;
+    if (g && upto > g->told) g->told = upto;
+    if (c) client_saw(c, r->group, upto);
+}
+
+void request_replied(struct peer *p, const struct wire_reply *w)
+{
+    struct node *n = p->node;
+    struct request *r = map_get(&n->requests_by_id, w->id);
+    if (!r || r->state != REQUEST_FORWARDED) return; /* given up meanwhile */
+    if (w->status == WIRE_LARGE) {
+        room_wanted(r, w->reply);
+        return;
+    }
+    unmap(r);
+    if (w->status == WIRE_DONE && !wait_asks_again(r, w->reply)) {
+        note_seen(r, w->upto);
+        buf_clear(&r->reply);
+        if (r->traced)
+            trace_reply(r, w->reply);
+        else
+            buf_append_bytes(&r->reply, w->reply);
+        request_done(r);
+    } else if (w->status == WIRE_UNKNOWN && r->writes) {
+        request_status(r, WIRE_UNKNOWN);
+    } else if (w->status == WIRE_FOREIGN) {
+        went_abroad(r);
+    } else {
+        wait_again(r);
+    }
+}
+
+void request_peer_lost(struct peer *p)
+{
+    struct list *l;
+    while ((l = list_pop(&p->forwarded))) {
+        struct request *r = LIST_OF(l, struct request, link);
+        unmap(r);
+        r->state = REQUEST_WAITING;
+        if (r->writes) {
+            request_status(r, WIRE_UNKNOWN);
+        } else {
+            wait_again(r);
+        }
+    }
+}
+
+static void conn_lost(struct list *requests, const struct io_conn *conn)
+{
+    for (struct list *l = requests->next, *next; l != requests; l = next) {
+        struct request *r = LIST_OF(l, struct request, all);
+        next = l->next;
+        if (r->origin_conn != conn) continue;
+        r->origin_conn = NULL;
+        r->gone = r->large || !r->writes; /* else it may be done all the same */
+        park_end(r);
+        request_nudge(r);
+    }
+}
+
+void request_conn_lost(struct node *n, struct io_conn *conn)
+{
+    conn_lost(&n->requests, conn);
+    conn_lost(&n->resting, conn);
+    for (uint32_t i = 0; i < n->group_count; i++) seat_wake_all(n->group[i]);
+}
+
+/* ---- time, and the end ---- */
+
+/* It may be gone afterwards, and its parent, which stands before it in node->requests. */
+static void request_expired(struct request *r)
+{
+    if (r->wait_replicas && r->state != REQUEST_DONE) {
+        wait_expired(r);
+        return;
+    }
+    switch (r->state) {
+    case REQUEST_WAITING:
+        if (r->origin)
+            request_status(r, WIRE_NOT_DONE);
+        else
+            request_error(r, "CLUSTERDOWN no leader could be reached for the keys of this command "
+                             "within 10 s; nothing was changed");
+        break;
+    case REQUEST_RUNNING:
+        if (r->children) break; /* they have deadlines of their own */
+        if (r->sleeping) {
+            reply_ok(&(struct reply){&r->reply, r->version});
+            request_done(r);
+            break;
+        }
+        request_status(r, r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE);
+        break;
+    case REQUEST_FORWARDED:
+        if (r->wanted) room_call_off(r, false);
+        request_status(r, r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE);
+        break;
+    default: break;
+    }
+}
+
+/* Its keys are locked: said before the asker's node gives up, which would not know why. */
+static bool is_barred(const struct request *r)
+{
+    return r->barred && r->state == REQUEST_WAITING && r->node->now + BARRED_SPARE > r->deadline;
+}
+
+/* It waits for its own client to read, or for one before it: no time passes for it. */
+static bool time_stands_still(const struct request *r)
+{
+    const struct client *c = r->parent ? r->parent->client : r->client;
+    return r->origin ? r->large || r->follows : c && client_lags(c);
+}
+
+void request_deadlines(struct node *n)
+{
+    uint64_t passed = n->now - n->deadlines_at;
+    struct list *next;
+    if (passed < n->request_count * DEADLINES_REST) return;
+    n->deadlines_at = n->now;
+    for (struct list *l = n->requests.next; l != &n->requests; l = next) {
+        next = l->next;
+        struct request *r = LIST_OF(l, struct request, all);
+        if (time_stands_still(r) && r->deadline < UINT64_MAX - passed) r->deadline += passed;
+        if (is_barred(r))
+            request_error(r, TEXT_LOCKED);
+        else if (n->now > r->deadline)
+            request_expired(r);
+    }
+}
+
+void request_client_gone(struct node *n, struct client *c)
+{
+    (void)n;
+    for (uint32_t i = 0; i < c->answer_count; i++) {
+        struct request *r = c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        if (!r) continue;
+        bool pops = r->state == REQUEST_FORWARDED && r->command->awaits;
+        if (r->wanted || pops) room_call_off(r, !pops);
+        r->client = NULL;
+        r->gone = true;
+        bool unread = r->state == REQUEST_FORWARDED && !r->writes;
+        bool idle =
+            r->state == REQUEST_DONE || r->state == REQUEST_WAITING || (r->blocked && r->rests);
+        if (idle || unread) request_free(r);
+    }
+}
+
+void request_free_all(struct node *n)
+{
+    list_join(&n->requests, &n->resting);
+    while (!list_empty(&n->requests)) {
+        struct request *r = LIST_OF(n->requests.next, struct request, all);
+        if (r->done && (txn_is(r->command) || job_is(r->command)))
+            r->done(r->done_ctx, outcome_of((struct bytes){0}));
+        request_free(r);
+    }
+    map_deinit(&n->requests_by_id);
+    map_deinit(&n->first_of);
+    struct list *spare;
+    while ((spare = list_pop(&n->spare_requests))) request_end(LIST_OF(spare, struct request, all));
+}
+
+/* A LOCK that still waits must not begin what has ended. */
+void request_call_off_locks(struct group *g, struct txn_id id)
+{
+    struct txn_id other;
+    for (struct list *l = g->waiting.next; l != &g->waiting; l = l->next) {
+        struct request *r = LIST_OF(l, struct request, link);
+        if (r->command->kind == CMD_IS_LOCK && txn_get_id(r->args.v[2], &other) &&
+            txn_equal(id, other))
+            r->called_off = true;
+    }
+}

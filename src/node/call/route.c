@@ -1,0 +1,131 @@
+/* Where a command belongs: its keys, their slots, their group. */
+#include "node/call/request.h"
+#include "redis/multi.h"
+#include "redis/once.h"
+#include "redis/scan.h"
+#include "redis/script.h"
+
+/* The script's code, where the command runs one by itself. */
+static bool code_of(const struct command *cmd, const struct cmd_args *a, struct bytes *code)
+{
+    *code = a->v[1];
+    return cmd->kind == CMD_IS_EVAL;
+}
+
+void script_note_abroad(struct node *n, const struct command *cmd, const struct cmd_args *a,
+                        bool abroad)
+{
+    struct bytes code;
+    if (code_of(cmd, a, &code)) script_engine_note_abroad(n->scripts.engine, code, abroad);
+}
+
+bool script_goes_abroad(struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    struct bytes code;
+    return code_of(cmd, a, &code) && script_engine_is_abroad(n->scripts.engine, code);
+}
+
+/* A command with more keys is a transaction, even if all are of one group: then they are locked and
+ * read in pieces (txn.c). */
+#define KEYS_AT_ONCE 2000
+
+struct keys_at {
+    struct node *n;
+    int32_t group; /* -1: none yet; -2: of different groups */
+    int32_t slot;  /* of the first key */
+    bool too_long;
+    uint32_t count;
+};
+
+static void keys_each(void *ctx, struct bytes key)
+{
+    struct keys_at *k = ctx;
+    uint16_t slot = slot_of(key);
+    int32_t group = (int32_t)k->n->slot_group[slot];
+    k->count++;
+    if (key.size > COMMAND_KEY_MAX) k->too_long = true;
+    if (k->group == -1)
+        k->group = group, k->slot = slot;
+    else if (k->group != group)
+        k->group = -2;
+}
+
+enum slot_found { SLOT_FOUND, SLOT_NONE, SLOT_BAD };
+
+/* The slot that a command without keys names: a cursor's, or an argument. */
+static enum slot_found slot_named(const struct command *cmd, const struct cmd_args *a,
+                                  int32_t *slot)
+{
+    int64_t v;
+    bool cursor = cmd->spread == CMD_SPREAD_CURSOR, transaction = cmd->kind == CMD_IS_BATCH;
+    if (!cursor && (transaction || !(cmd->parent && cmd->first == 0))) return SLOT_NONE;
+    if (!bytes_to_i64(a->v[cursor ? 1 : 2], &v) || v < 0) return SLOT_BAD;
+    if (cursor) v >>= SCAN_HASH_BITS;
+    if (v >= SLOT_COUNT) return SLOT_BAD;
+    *slot = (int32_t)v;
+    return SLOT_FOUND;
+}
+
+/* Its keys; of a transaction those of all its commands, and those that are watched. */
+static bool keys_of(const struct command *cmd, const struct cmd_args *a, struct keys_at *k)
+{
+    if (cmd->kind != CMD_IS_BATCH) return cmd->first && command_keys(cmd, a, keys_each, k);
+    multi_keys(a, keys_each, k);
+    return multi_watched_keys(a->v[2], keys_each, k);
+}
+
+int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    struct keys_at k = {n, -1, -1, false, 0};
+    struct cmd_args request;
+    if (cmd->flags & (CMD_SYSTEM | CMD_GROUP)) return -1;
+    cmd = once_request(cmd, a, &request);
+    if (slot_named(cmd, &request, &k.slot) != SLOT_NONE) return k.slot;
+    return keys_of(cmd, &request, &k) ? k.slot : -1;
+}
+
+/* The group of a command's keys, and the slot of the first (-1: it has none); or answers the error
+ * and returns NULL. */
+struct group *route_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                          int32_t *slot, struct reply *out)
+{
+    struct node *n = c->node;
+    struct keys_at k = {n, -1, -1, false, 0};
+    struct cmd_args request;
+
+    *slot = -1;
+    if (cmd->flags & CMD_SYSTEM) return n->group[0]; /* which keeps the cluster map */
+    cmd = once_request(cmd, a, &request);
+    switch (slot_named(cmd, &request, slot)) {
+    case SLOT_FOUND: return n->group[n->slot_group[*slot]];
+    case SLOT_BAD: reply_error(out, "ERR Invalid slot"); return NULL;
+    case SLOT_NONE: break;
+    }
+    if (script_is(cmd) && !script_check_keys(&request, out)) return NULL;
+    bool sound = keys_of(cmd, &request, &k);
+    bool keyless = k.group == -1 && script_is_in(cmd, &request);
+    if (!sound && cmd->flags & CMD_NUMKEYS && request.count == a->count && !script_is(cmd))
+        return n->group[0]; /* any will do: the command says what is wrong before it reads */
+    if (!sound || (k.group == -1 && !keyless)) {
+        reply_error(out, ERR_SYNTAX);
+        return NULL;
+    }
+    *slot = k.slot;
+    if (k.too_long)
+        reply_error(out, "ERR key is longer than 64 KiB, the limit in synod");
+    else if (k.group == -2 || keyless || k.count > KEYS_AT_ONCE ||
+             script_goes_abroad(n, cmd, &request))
+        *slot = SLOT_SEVERAL;
+    else
+        return n->group[k.group];
+    return NULL;
+}
+
+struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
+                         uint16_t *slot)
+{
+    struct keys_at k = {n, -1, -1, false, 0};
+    if (!keys_of(cmd, a, &k) || k.group < 0) return NULL;
+    *slot = (uint16_t)k.slot;
+    return n->group[k.group];
+}

@@ -1,0 +1,238 @@
+/* Commands without keys that concern all groups (DBSIZE, KEYS, FLUSHALL): a parent request with a
+ * child for each range of slots that is one group's, or (RANDOMKEY, SCAN) for one group after
+ * another; the children's replies are combined as the command table says.
+ *
+ * Clients of a server that redirects ask every master and add up: there a node reads its own slots
+ * only. */
+#include "node/call/request.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "redis/scan.h"
+
+#include <stdio.h>
+
+#define PAGE_BYTES (1u << 20)  /* of SCAN: no other group is asked for more */
+#define PART_ROOM  (16u << 10) /* for a group's reply; a larger one comes when it is asked for */
+
+static void parent_finish(struct request *p);
+
+/* Groups that have slots: those of the map, and one that was just born here; but for one that was
+ * just taken over here. */
+bool spread_counts(const struct group *g)
+{
+    if (g->heir || ring_is_merged_away(&g->row)) return false;
+    return g->row.state == RING_GROUP_SERVING || (g->shard && g->slot_lo < g->slot_hi);
+}
+
+static struct request *child_new(struct request *parent, const struct cmd_args *a, uint32_t group)
+{
+    struct request *r = call_part(parent, parent->command, a, group);
+    if (parent->client) r->room = PART_ROOM;
+    return r;
+}
+
+struct request *spread_child(struct request *parent, uint32_t group, uint16_t slot_lo,
+                             uint16_t slot_hi)
+{
+    struct request *r = child_new(parent, &parent->args, group);
+    r->keyed = slot_hi > 0;
+    r->slot = slot_lo;
+    r->slot_hi = slot_hi;
+    return r;
+}
+
+/* The end of the slots from `slot` on that are of one group, as the map has it. */
+static uint16_t range_end(const struct node *n, uint16_t slot, uint16_t most)
+{
+    uint32_t group = n->slot_group[slot];
+    while (slot < most && n->slot_group[slot] == group) slot++;
+    return slot;
+}
+
+/* Is it another node's to answer for? */
+static bool is_others(const struct request *parent, uint32_t group)
+{
+    const struct node *n = parent->node;
+    return n->config.redirect && !parent->writes && !group_is_mine(n->group[group]);
+}
+
+/* Every slot is some child's: groups may split and merge meanwhile. */
+static void spread_over(struct request *parent, uint16_t slot_lo, uint16_t slot_hi)
+{
+    struct node *n = parent->node;
+    for (uint16_t end; slot_lo < slot_hi; slot_lo = end) {
+        uint32_t group = n->slot_group[slot_lo];
+        end = range_end(n, slot_lo, slot_hi);
+        if (is_others(parent, group)) continue;
+        if (parent->writes && parent->client) client_wrote(parent->client, group);
+        (void)spread_child(parent, group, slot_lo, end);
+    }
+}
+
+void spread_narrow(struct request *child)
+{
+    uint16_t end = range_end(child->node, child->slot, child->slot_hi), rest = child->slot_hi;
+    child->slot_hi = end;
+    spread_over(child->parent, end, rest);
+}
+
+/* ---- SCAN ----
+ *
+ * A page has no end at the end of a group: clients take one without keys for the end of the walk,
+ * and a walk over many small groups would need as many calls. */
+
+/* Asks the group that has `place` for what is left of COUNT (the last one counts). */
+static void scan_ask(struct request *p, uint16_t slot)
+{
+    uint32_t count = p->args.count + 2;
+    struct bytes *v = mem_alloc(count * sizeof *v);
+    char place[24], left[24];
+    (void)snprintf(place, sizeof place, "%llu", (unsigned long long)p->place);
+    (void)snprintf(left, sizeof left, "%llu", (unsigned long long)p->items);
+    memcpy(v, p->args.v, p->args.count * sizeof *v);
+    v[1] = bytes_str(place);
+    v[count - 2] = BYTES("COUNT");
+    v[count - 1] = bytes_str(left);
+
+    struct request *r = child_new(p, &(struct cmd_args){v, count}, p->node->slot_group[slot]);
+    r->keyed = true;
+    r->slot = slot;
+    mem_free(v);
+}
+
+static void scan_next(struct request *p)
+{
+    const struct node *n = p->node;
+    uint16_t slot = (uint16_t)(p->place >> SCAN_HASH_BITS);
+    while (slot < SLOT_COUNT && is_others(p, n->slot_group[slot])) {
+        slot = range_end(n, slot, SLOT_COUNT);
+        p->place = scan_slot_place(slot);
+    }
+    if (slot < SLOT_COUNT) {
+        scan_ask(p, slot);
+    } else {
+        p->place = 0;
+        parent_finish(p);
+    }
+}
+
+static void scan_begin(struct request *p)
+{
+    struct scan_options options;
+    struct reply out = {&p->reply, p->version};
+    if (!scan_cursor_parse(p->args.v[1], &p->place, &out) ||
+        !scan_options_parse(&options, &p->args, 2, OBJECT_NONE, &out)) {
+        request_done(p);
+        return;
+    }
+    p->items = options.count;
+    scan_next(p);
+}
+
+/* Adds what a group gave (redis/scan.c). Where one cannot be asked the page ends before it. */
+static void scan_add(struct request *p, struct outcome got)
+{
+    struct outcome place, looked, keys;
+    if (!outcome_next(&got, &place) || !outcome_next(&got, &looked) || !outcome_next(&got, &keys)) {
+        p->items = 0;
+        return;
+    }
+    p->place = (uint64_t)place.number;
+    p->items -= (uint64_t)looked.number < p->items ? (uint64_t)looked.number : p->items;
+    p->sum += keys.number;
+    buf_append_bytes(&p->reply, keys.bytes);
+    if (p->reply.size >= PAGE_BYTES) p->items = 0;
+}
+
+/* ---- all of them ---- */
+
+/* One group after another, from a random one on: until one answers, or all have said nil. */
+static void spread_next(struct request *parent)
+{
+    const struct node *n = parent->node;
+    while (parent->items++ < n->group_count) {
+        uint32_t group = parent->next_group++ % n->group_count;
+        if (!spread_counts(n->group[group]) || is_others(parent, group)) continue;
+        (void)spread_child(parent, group, 0, 0);
+        return;
+    }
+    parent_finish(parent);
+}
+
+void request_spread(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct node *n = c->node;
+    struct request *r = request_parent(c, cmd, a);
+    if (cmd->spread == CMD_SPREAD_CURSOR) {
+        scan_begin(r);
+    } else if (cmd->spread == CMD_SPREAD_ANY) {
+        r->next_group = (uint32_t)prng_below(&n->random, n->group_count);
+        spread_next(r);
+    } else {
+        spread_over(r, 0, SLOT_COUNT);
+        if (!r->children) parent_finish(r);
+    }
+}
+
+static void parent_finish(struct request *p)
+{
+    struct buf whole = {0};
+    struct reply out = {&whole, p->version};
+    if (p->failed) {
+        request_done(p);
+        return;
+    }
+    if (p->wait_replicas) {
+        request_wait_answer(p, (uint32_t)p->sum);
+        return;
+    }
+    switch (p->command->spread) {
+    case CMD_SPREAD_SUM: reply_i64(&out, p->sum); break;
+    case CMD_SPREAD_OK: reply_ok(&out); break;
+    case CMD_SPREAD_CONCAT:
+        reply_array(&out, (size_t)p->sum);
+        buf_append_bytes(&whole, buf_bytes(&p->reply));
+        break;
+    case CMD_SPREAD_CURSOR: scan_reply(&out, p->place, (size_t)p->sum, &p->reply); break;
+    default: reply_nil(&out); break;
+    }
+    buf_deinit(&p->reply);
+    p->reply = whole;
+    request_done(p);
+}
+
+/* Adds one group's reply to what the parent has. */
+static void parent_add(struct request *p, struct bytes reply)
+{
+    struct outcome got = outcome_of(reply);
+    enum cmd_spread how = p->command->spread;
+    bool error = got.status != OUTCOME_DONE;
+    if (p->failed) return;
+    if (how == CMD_SPREAD_CURSOR && (!error || p->sum)) {
+        scan_add(p, got);
+    } else if (error || (how == CMD_SPREAD_ANY && got.type != OUTCOME_NIL)) { /* the answer */
+        buf_clear(&p->reply);
+        buf_append_bytes(&p->reply, reply);
+        p->failed = true;
+    } else if (p->wait_replicas) { /* what the least replicated group has */
+        if (got.number < p->sum) p->sum = got.number;
+    } else {
+        p->sum += got.number;
+        buf_append_bytes(&p->reply, got.bytes);
+    }
+}
+
+void spread_child_done(struct request *parent, struct request *child)
+{
+    parent_add(parent, buf_bytes(&child->reply));
+    if (--parent->children) return;
+    if (parent->gone)
+        request_free(parent);
+    else if (parent->command->spread == CMD_SPREAD_ANY && !parent->failed)
+        spread_next(parent);
+    else if (parent->command->spread == CMD_SPREAD_CURSOR && !parent->failed && parent->items &&
+             parent->place)
+        scan_next(parent);
+    else
+        parent_finish(parent);
+}

@@ -1,0 +1,112 @@
+/* WAIT: how many replicas have what a connection wrote. */
+#include "node/call/request.h"
+#include "base/mem.h"
+
+#include <stdio.h>
+
+#define WAIT_GRACE (1000 * MS) /* for the leader's own answer to a WAIT whose time is over */
+
+void request_wait_answer(struct request *r, uint32_t have)
+{
+    struct reply out = {&r->reply, r->version};
+    buf_clear(&r->reply);
+    if (r->wait_disks) reply_array(&out, 2), reply_i64(&out, 1);
+    reply_i64(&out, have);
+    request_done(r);
+}
+
+/* WAIT: counts the other replicas with data that have on disk all that was evaluated when it was
+ * first looked at, which is what is proposed and the open batch. Tried again with every slow tick.
+ */
+enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
+{
+    uint32_t have = 0;
+    const struct shard *s = g->shard;
+    if (!r->wait_position || r->hold.era != g->era) {
+        r->wait_position = s->batch.size ? s->next : s->next - 1;
+        r->hold.era = g->era;
+    }
+    for (int i = 0; i < g->config.count; i++)
+        if (g->config.member[i].replica != g->replica &&
+            g->config.member[i].role != PAXOS_WITNESS &&
+            paxos_match(g->px, g->config.member[i].replica) >= r->wait_position)
+            have++;
+    if (have < r->wait_replicas - 1 && !last) return ATTEMPT_WAITS;
+    request_wait_answer(r, have);
+    return ATTEMPT_OVER;
+}
+
+/* A WAIT asks its leader for so long at most, then asks again: the leader keeps nothing for askers
+ * that are gone. */
+void wait_arguments(const struct request *r, struct bytes v[3], char text[24])
+{
+    uint64_t left = r->deadline > r->node->now ? r->deadline - r->node->now : 1;
+    uint64_t ms = (left < REQUEST_DEADLINE ? left : REQUEST_DEADLINE) / MS;
+    for (uint32_t i = 0; i < 3; i++) v[i] = r->args.v[i];
+    v[2] = bytes_of(text, (size_t)snprintf(text, 24, "%llu", (unsigned long long)(ms ? ms : 1)));
+}
+
+bool wait_asks_again(const struct request *r, struct bytes reply)
+{
+    if (!r->wait_replicas || r->node->now >= r->deadline || r->gone ||
+        (r->parent && r->parent->gone))
+        return false;
+    struct outcome have = outcome_of(reply);
+    return have.type == OUTCOME_NUMBER && have.number < r->wait_replicas - 1;
+}
+
+/* One more than asked, so that 0 means "not a WAIT"; never more than there are. */
+uint32_t wait_count(const struct group *g, int64_t asked)
+{
+    if (asked < 0) asked = 0;
+    if (asked > g->config.count - 1) asked = g->config.count - 1;
+    return (uint32_t)asked + 1;
+}
+
+uint64_t wait_deadline(const struct node *n, int64_t timeout_ms)
+{
+    int64_t most = 1ll << 40; /* some decades, which cannot overflow */
+    return timeout_ms ? n->now + (uint64_t)(timeout_ms < most ? timeout_ms : most) * MS
+                      : UINT64_MAX;
+}
+
+/* Its time is over. Where the leader cannot be asked nobody is known to have it: 0. */
+void wait_expired(struct request *r)
+{
+    struct group *g = group_named(r->node, r->group);
+    if (r->children) return; /* they have the same deadline */
+    if (r->state == REQUEST_FORWARDED && r->node->now <= r->deadline + WAIT_GRACE) return;
+    if (r->state == REQUEST_WAITING && g && group_serves(g))
+        (void)wait_evaluate(r, g, true);
+    else if (r->origin)
+        request_status(r, WIRE_NOT_DONE);
+    else
+        request_wait_answer(r, 0);
+}
+
+/* WAIT means what it says: how many replicas besides the leader have all that this connection wrote
+ * since its last WAIT on disk. A majority had it before the writes were answered; WAIT asks for
+ * more. Each group written to is asked. */
+struct request *request_wait_replicas(struct client *c, const struct command *cmd,
+                                      const struct cmd_args *a, uint64_t timeout_ms)
+{
+    struct node *n = c->node;
+    int64_t asked = 0;
+    (void)bytes_to_i64(a->v[1], &asked);
+    struct request *r = request_parent(c, cmd, a);
+    r->wait_replicas = wait_count(n->group[0], asked);
+    r->deadline = wait_deadline(n, (int64_t)timeout_ms);
+    r->sum = n->group[0]->config.count ? n->group[0]->config.count - 1 : 0;
+    for (uint32_t g = 0; g < n->group_count; g++) {
+        bool written = g / 64 < c->written_words && c->written[g / 64] >> g % 64 & 1;
+        if (n->group[g]->row.state != RING_GROUP_SERVING) continue;
+        if (!written && (g > 0 || c->written)) continue; /* nothing written: any group will do */
+        struct request *child = spread_child(r, g, 0, 0);
+        child->wait_replicas = r->wait_replicas;
+        child->deadline = r->deadline;
+    }
+    mem_free(c->written);
+    c->written = NULL;
+    c->written_words = 0;
+    return r;
+}

@@ -1,0 +1,73 @@
+/* coord: what concerns several groups at once, at the node that coordinates it: transactions
+ * (txn*.c, session.c for BEGIN), what a dead coordinator left (txn_recover.c), cuts of the whole
+ * database (cut.c) and reading them (snapshot.h). The machines are in src/txn; here their effects
+ * become calls.
+ *
+ * For `work` and `front`. It promises: all or nothing, strictly serializable, and no key stays
+ * locked whoever dies (docs/TXN.md). */
+#ifndef SYNOD_NODE_COORD_COORD_H
+#define SYNOD_NODE_COORD_COORD_H
+
+#include "node/call/request.h"
+
+/* ---- cut.c ---- */
+/* A cut of the whole database, at its coordinator. Answers r, whose end is its own, with the
+ * snapshot's name. job: that has it made for itself; 0: a user. */
+void cut_begin(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job);
+void cuts_slow(struct node *n);
+void cuts_free_all(struct node *n);
+/* Every group lets go of what it keeps for the snapshot, as far as it can be reached: else that
+ * goes when its time is over. */
+void cut_drop(struct node *n, uint64_t cut);
+
+/* ---- session.c ---- */
+/* BEGIN ... COMMIT */
+void session_begin(struct client *c, const struct cmd_args *a, struct reply *out);
+bool session_reads_only(const struct client *c);
+/* One on keys: answered, or made a request of. */
+void session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                     struct reply *out);
+/* Answers, or makes a request of it. token: empty, or IDEMPOTENT's. */
+void session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    struct bytes token, struct reply *out);
+void session_rollback(struct client *c, const struct cmd_args *a, struct reply *out);
+void session_savepoint(struct client *c, const struct cmd_args *a, struct reply *out);
+void session_free(struct client *c); /* rolls back, if there is something */
+#define SESSION_MS_MAX 3600000       /* of node->begin_ms_max */
+
+/* ---- stream.c ---- */
+void opens_slow(struct node *n);
+void opens_free(struct node *n);
+
+/* ---- txn.c ---- */
+/* Makes a request of a command whose keys are of several groups, or a transaction. */
+void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced);
+/* Runs a command of this node's own as a transaction over the groups of its keys, and of its row
+ * (txn_row); it has one at least. done is not called before this returns. */
+void txn_run(struct node *n, const struct call *c);
+/* A client's request that was for one group becomes a transaction; nothing of it was done. */
+void txn_take_over(struct request *r);
+/* Those whose scripts wait end, and nothing of them is done. Returns how many. */
+uint32_t txn_kill_scripts(struct node *n);
+void txn_turn(struct node *n);
+void txn_free_all(struct node *n);
+
+/* ---- txn_forget.c ---- */
+void txn_forget_free(struct node *n);
+
+/* ---- txn_list.c ---- */
+void txn_list(struct node *n, struct reply *out); /* TXN LIST (txn_list.c) */
+
+/* ---- txn_recover.c ---- */
+void txn_slow(struct group *g);
+/* One that has something here: prepared, and its coordinator is gone or does not go on? */
+bool txn_is_in_doubt(struct group *g, const struct lock_owner *o);
+/* Its node is not there any more, or has been started anew. */
+bool txn_coordinator_gone(struct node *n, struct txn_id id);
+
+/* ---- txn_status.c ---- */
+/* TXN STATUS (txn_status.c): becomes a request, or answers the error. */
+void txn_status(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                struct reply *out);
+
+#endif

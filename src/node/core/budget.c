@@ -1,0 +1,33 @@
+/* The node's memory budget: from three quarters of it on clients' commands are refused, and who
+ * sends a large one is cut off; the rest is for what has begun by then. What the process has is
+ * looked at each LOOK_EVERY, and sooner where much was taken in since. */
+#include "node/core/core.h"
+
+#define LOOK_EVERY (10 * MS)
+#define LOOK_PART  64 /* of the budget, taken since the last look */
+#define KEPT_PART  8  /* of the budget, for requests behind replies that nobody reads */
+#define SPARE_PART 4  /* of the budget, for what has begun when clients are refused */
+
+void budget_set(struct node *n, uint64_t bytes)
+{
+    n->config.budget_bytes = bytes;
+    n->io->kept_max = (size_t)(bytes / KEPT_PART);
+    n->memory.at = 0;
+}
+
+void budget_take(struct node *n, size_t bytes)
+{
+    n->memory.since += bytes;
+}
+
+bool budget_left(struct node *n)
+{
+    uint64_t budget = n->config.budget_bytes, enough = budget - budget / SPARE_PART;
+    if (!budget || !n->config.resident) return true;
+    if (n->now >= n->memory.at || n->memory.since > budget / LOOK_PART) {
+        n->memory.seen = n->config.resident(n->config.ctx, enough);
+        n->memory.since = 0;
+        n->memory.at = n->now + LOOK_EVERY;
+    }
+    return n->memory.seen + n->memory.since < enough;
+}

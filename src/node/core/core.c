@@ -1,0 +1,95 @@
+/* What everybody may ask of the node: words for the operator, the time, who else there is. */
+#include "node/core/core.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+void node_log(struct node *n, const char *format, ...)
+{
+    char line[512];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    trace_line("log: %s", line);
+    if (n->config.log_line) n->config.log_line(n->config.ctx, line);
+}
+
+void node_fatal(struct node *n, const char *format, ...)
+{
+    char line[512];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    if (n->dead) return;
+    n->dead = true;
+    n->config.fatal(n->config.ctx, line);
+}
+
+void node_again(struct node *n, const char *format, ...)
+{
+    char line[512];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    if (n->dead) return;
+    n->dead = true;
+    (n->config.again ? n->config.again : n->config.fatal)(n->config.ctx, line);
+}
+
+void node_begin(struct node *n)
+{
+    n->now = io_now(n->io);
+    n->wall_ms = clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io));
+    io_doing(n->io, "an event", UINT32_MAX);
+    trace_use(n->config.trace ? n->config.trace : &n->trace);
+}
+
+bool ring_node_heard(struct node *n, uint16_t id)
+{
+    if (id == n->identity.node) return true;
+    const struct peer *p = id <= NODE_NODES_MAX ? n->peers[id] : NULL;
+    return p && p->out_ready &&
+           !lease_suspects(&n->leases, id, n->config.election_ms * MS, n->started_at, n->now);
+}
+
+/* A disk that joins at the address of a node that is gone takes its place: there is one node at an
+ * address, so the old one, should its disk turn up again, is refused, and not dialled. */
+uint16_t ring_heir(const struct node *n, uint16_t id)
+{
+    const struct ring_node *old = &n->ring_node[id];
+    bool gone = old->state == RING_NODE_GONE && old->peer[0];
+    for (uint16_t i = 1; gone && i <= RING_NODES_MAX; i++) {
+        const struct ring_node *r = &n->ring_node[i];
+        bool later = r->state != RING_NODE_GONE || r->epoch > old->epoch;
+        if (i != id && ring_shows(n, i) && later && strcmp(r->peer, old->peer) == 0) return i;
+    }
+    return 0;
+}
+
+bool ring_is_cluster(const struct node *n)
+{
+    uint32_t nodes = 0;
+    for (uint16_t i = 1; i <= n->node_max; i++) nodes += ring_shows(n, i);
+    return nodes > 1;
+}
+
+bool peer_takes_leaders(const struct node *n, uint16_t other)
+{
+    const struct peer *p = n->peers[other];
+    return p && !p->report.slow && !p->report.cut && !p->report.crowded;
+}
+
+int64_t txn_age_ms(const struct node *n, uint64_t start)
+{
+    int64_t age = n->wall_ms - (int64_t)(start >> 20);
+    return age > 0 ? age : 0;
+}
+
+const char *node_client_address(const struct node *n, uint16_t id)
+{
+    const struct peer *p = n->peers[id];
+    return p && p->client[0] ? p->client : p ? n->ring_node[id].client : n->listen;
+}

@@ -1,0 +1,181 @@
+/* core: the state of one node, and what all rooms need of it: its time, its log for the operator,
+ * its memory budget, what it knows of other nodes and a way to say something to them (peer.h).
+ *
+ * For every room; it uses `wire` alone. It decides nothing, and calls nobody back. All of it
+ * belongs to the reactor. */
+#ifndef SYNOD_NODE_CORE_CORE_H
+#define SYNOD_NODE_CORE_CORE_H
+
+#include "base/map.h"
+#include "base/mutant.h"
+#include "base/prng.h"
+#include "node/core/clock.h"
+#include "node/core/parts.h"
+#include "ring/ring.h"
+#include "store/log.h"
+
+#define MS          1000000ull /* ns */
+#define MEMORY_FULL 8          /* times memory_bytes: then writes wait for flushing */
+
+struct node {
+    struct io *io;
+    const struct seat_hooks *seat;
+    const struct call_hooks *call;
+    const struct fleet_hooks *fleet;
+    struct node_config config;
+    struct identity identity;
+    struct noting *noting; /* it is being written */
+    bool note_more;        /* ... and has changed since */
+    struct trace trace;
+    char listen[64], peer_address[64], http[64], zone[32];
+    char run_id[41];
+
+    struct log *log;
+    uint64_t log_end; /* when it was opened */
+    struct lease_table leases;
+    bool taking_part;   /* founded, and paxos started */
+    bool dead;          /* fatal was called */
+    bool started;       /* node_new succeeded */
+    bool restart_asked; /* the store is to be opened anew */
+    bool stopping, shutdown_asked;
+    uint64_t stop_at;
+    uint64_t started_at;
+    int64_t started_ms;
+
+    struct group **group; /* [id]; none is NULL below group_count */
+    struct group *awake;  /* those with something to do at the end of this turn */
+    struct group
+        *busy; /* those that were touched since the last slow turn, or wait for something */
+    uint32_t slow_next; /* the idle ones are looked at in turn, from this one on; */
+    uint32_t slow_all;  /* so many of them even if they rest */
+    uint64_t rested_at; /* when those at rest were last looked at all the same */
+    struct node_seen seen[NODE_NODES_MAX + 1]; /* [id], at the last slow turn */
+    uint32_t campaigning, campaigns_begun;     /* groups that do; in this slow turn */
+    uint32_t state_round;                      /* of telling peers how far groups are */
+    uint64_t said_keys, said_leads;            /* what the groups add up to, as last told */
+    uint32_t group_count, group_capacity;
+    uint32_t *slot_group; /* slot -> group */
+
+    struct ring_settings ring;                      /* of the map as known here */
+    struct ring_node ring_node[RING_NODES_MAX + 1]; /* [id] */
+    bool ring_there;                                /* a map of this cluster is known */
+    bool ring_changed;                              /* the copy on disk is older */
+    struct ring_save *ring_saving;                  /* it is being written */
+    bool ring_asking; /* something of this node's is under way to group 0 */
+    uint64_t ring_at, driver_at;
+    struct driver *driver;
+    struct joining *joining; /* before this node is one of a cluster */
+    struct list askers;      /* newcomers that asked this node and wait (join.c) */
+    uint32_t sending_count, installing_count;
+
+    struct peer *peers[NODE_NODES_MAX + 1]; /* [id]; own id and unknown ones: NULL */
+    uint16_t node_max;                      /* no node id above it is known */
+    struct io_listener *client_listener, *peer_listener;
+
+    struct append_mark *marks; /* FIFO ring of appends not yet on disk */
+    uint32_t mark_head, mark_count, mark_capacity;
+
+    struct space_cache *cache;
+    struct view view;
+    struct list clients, waiting; /* waiting: clients with answers */
+    uint32_t client_count;
+    uint32_t turn_commands; /* of clients, in this turn */
+    uint64_t clients_at;    /* when to look at them again (clients_slow) */
+    uint64_t client_id, request_id;
+    struct map requests_by_id; /* forwarded ones: id -> request */
+    struct list wants;         /* ... that wait for room for their replies (room.c) */
+    struct list blocked;       /* clients that wait for keys, by when to look at them (block.c) */
+    uint32_t blocked_count;
+    struct map first_of;   /* of peers: asker and group -> the first request that waits */
+    size_t reply_wanted;   /* bytes, of the reply for which there was no room (seat_run) */
+    uint64_t deadlines_at; /* when they were last looked at */
+    struct list requests;  /* all but */
+    struct list resting;   /* ... those without a deadline (block.c) */
+    uint32_t request_count;
+    struct list spare_requests;
+    uint32_t spare_count;
+    struct list learns; /* reads of the log for peers that lag (group.c) */
+    struct list remote; /* evaluated for peers, hold not yet ready */
+    struct buf scratch, scratch2;
+
+    uint64_t now;       /* of this turn, or of the handler under way */
+    uint64_t turned_at; /* the last turn; only a planted bug looks at it */
+    struct clock clock;
+    int64_t wall_ms; /* time of day by it */
+    struct prng random;
+    uint64_t leader_epoch; /* rises whenever any group's leader changes, as far as known here */
+    uint64_t heartbeat_at, state_at, slow_at, beat_at, spread_at, flush_at;
+    uint64_t applied_bytes, flush_bytes; /* of entries' values; when memory was last looked at */
+    bool log_full;                       /* refuse writes that need room */
+    bool log_stuck;                      /* nothing can be written at all: accept nothing */
+    bool memory_over;                    /* more than is to be kept: a flush is due, or under way */
+    bool memory_full;                    /* flushing does not keep up: writes wait */
+    uint64_t engine_bytes, engine_bytes_at; /* on the disk, as of a second ago at most */
+    uint64_t reclaim_at;                    /* when to flush and merge next on a full disk */
+    struct io_work reclaim;
+    bool reclaiming;
+    size_t batch_max, effects_max; /* of an entry; what a log segment holds with ease */
+    bool advanced; /* something was applied or confirmed since replies were last released */
+
+    struct health health;
+    struct node_stats stats;
+    uint64_t ops_per_s, ops_at, ops_before; /* commands in the last second */
+    struct usage usage;
+    struct slow_entry slow[SLOW_ENTRIES];
+    uint64_t slow_count, slow_id, slow_max;
+    int64_t slow_micros;
+    uint64_t hold_until;  /* CLIENT PAUSE: until then clients' commands wait, */
+    bool holds_all;       /* ... reads too */
+    uint32_t held_back;   /* clients that do */
+    uint64_t idle_ns;     /* clients that say nothing for so long are closed; 0: none */
+    char **kept;          /* settings without effect (settings.c); NULL: as they were */
+    int64_t begin_ms_max; /* BEGIN: the longest TIMEOUT that a client may ask for */
+    struct {
+        uint64_t seen, since, at; /* resident bytes, what was taken in since, the next look */
+    } memory;                     /* budget.c */
+    struct list traces;           /* TRACE commands under way (trace.c) */
+    struct scripts scripts;
+    const struct local_row **locals; /* [command_index]: who answers it, if this node does */
+    struct scrub *scrub;
+    struct forgets *forgets; /* that are over everywhere (txn_forget.c) */
+    struct list txns;    /* transactions over groups that clients of this node wait for (txn.c) */
+    struct list cuts;    /* that are being made here (cut.c) */
+    struct list opens;   /* of snapshots: streams that wait until they may be read (pin.c) */
+    struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
+    struct list undumps; /* payloads of RESTORE that are being read (restore.c) */
+    struct tasks *tasks; /* attempts of jobs' tasks here (job_task.c) */
+    uint32_t pins;
+    struct jobs *jobs; /* that are owned here, and what is asked about jobs (job_internal.h) */
+    uint64_t txn_seq;
+    uint64_t txn_at;    /* when one of them is to be looked at again, at the latest */
+    uint64_t txn_clock; /* the greatest age given or heard of: ms since 1970 << 20, and a count */
+};
+
+/* ---- budget.c ---- */
+#define BUDGET_MIN (256ull << 20)
+#define TEXT_MEMORY                                                                                \
+    "OOM this node has used up its memory budget (node-memory), mostly for replies that clients "  \
+    "do not read: nothing was done; send again later"
+void budget_set(struct node *n, uint64_t bytes);
+void budget_take(struct node *n, size_t bytes); /* much was taken in at once */
+bool budget_left(struct node *n);
+
+/* ---- core.c ---- */
+void node_log(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void node_fatal(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Ends it too, and the next start goes on by itself. */
+void node_again(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void node_begin(struct node *n); /* at the start of each handler: clock and trace */
+bool ring_node_heard(struct node *n, uint16_t id);     /* lately */
+uint16_t ring_heir(const struct node *n, uint16_t id); /* who has its address now; 0: nobody */
+bool ring_is_cluster(const struct node *n);            /* of more nodes than this one */
+static inline bool ring_shows(const struct node *n,
+                              uint16_t id) /* a node that is, or was not removed */
+{
+    return n->ring_node[id].id && n->ring_node[id].state != RING_NODE_REMOVED;
+}
+bool peer_takes_leaders(const struct node *n, uint16_t other); /* as far as it says */
+int64_t txn_age_ms(const struct node *n, uint64_t start);      /* since its first try began */
+const char *node_client_address(const struct node *n, uint16_t id);
+
+#endif

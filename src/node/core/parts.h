@@ -1,0 +1,85 @@
+/* What struct node has of the rooms above, by value. */
+#ifndef SYNOD_NODE_CORE_PARTS_H
+#define SYNOD_NODE_CORE_PARTS_H
+
+#include "node/core/peer.h"
+#include "script/engine.h"
+
+struct ailment {
+    uint64_t since;
+    bool bad; /* since then, or not; */
+    bool ill; /* ... long enough */
+};
+
+struct health { /* of the log device, and of the links to others (health.c) */
+    struct ailment slow, cut, crowded, wrong_time;
+    uint64_t look_at, full_look_at;
+    uint64_t writes, write_ns; /* of the log, at the last look */
+    uint64_t write_us;         /* a write took, lately */
+    uint64_t hears;            /* other nodes */
+};
+
+struct append_mark { /* which of a group's appends a log record was */
+    uint64_t log_lsn, lsn;
+    uint64_t position; /* of an entry; 0: something else */
+    struct group *group;
+};
+
+struct node_stats {
+    uint64_t commands, connections, rejected, forwarded, forwarded_in, evaluated, misses, entries,
+        effects_bytes;
+    uint64_t reads_away, reads_stale, not_done, unknown, bad_frames, reads_lease, reads_quorum,
+        elections, learned, refused_full, refused_memory, expired, snapshots_sent, snapshots_taken;
+    uint64_t keys_found, keys_absent; /* by commands that only read */
+    uint64_t net_in, net_out;
+    uint64_t stuck; /* clients that were closed for reading nothing */
+    uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
+    uint64_t cuts_made, cuts_void;                    /* coordinated here; void: attempts */
+    uint64_t hold_last_ns, hold_max_ns;               /* of groups led here, for cuts */
+};
+
+/* What concerns a group at rest and is no event of its own, of one other node. */
+struct node_seen {
+    bool silent, connected, supports;
+    uint64_t mark;
+};
+
+/* Libraries, as this node last heard of them from group 0 (script.c). */
+struct scripts {
+    struct script_engine *engine;
+    struct buf rows;          /* of all libraries: blobs */
+    struct script_name *name; /* their functions, rising; slices of `rows` */
+    uint32_t names;
+    uint64_t version;
+    uint64_t asked_at, failed_at; /* when the last answer, or none, was asked for; 0: never */
+    uint64_t changed_at;          /* a client of this node changed something then, or may have */
+    uint64_t asking_at;           /* an answer is under way; 0: none */
+    struct buf text;              /* of the command that is being resolved */
+};
+
+struct slow_entry {
+    uint64_t id;
+    int64_t at_ms, micros; /* from its arrival until its answer could leave */
+    struct buf said;       /* blobs: its words */
+    char client[64], client_name[64];
+};
+
+#define SLOW_ENTRIES  128
+#define USAGE_BUCKETS 32 /* of microseconds, each twice as wide as the one before */
+#define USAGE_ERRORS  32
+
+struct command_usage {
+    uint64_t calls, micros, failed;
+    uint32_t bucket[USAGE_BUCKETS];
+};
+
+struct usage {                     /* since the start, or CONFIG RESETSTAT (usage.c) */
+    struct command_usage *command; /* in the order of the command table; NULL: none */
+    struct error_usage {
+        char name[32];
+        uint64_t count;
+    } error[USAGE_ERRORS];
+    uint64_t errors;
+};
+
+#endif

@@ -1,0 +1,156 @@
+/* What is said to other nodes: gathered during a turn, sent at its end. */
+#include "node/core/core.h"
+#include "base/assert.h"
+
+#define PEER_BACKLOG_MAX (64u << 20)
+#define BATCH_BYTES      (32u << 10) /* rows that are worth a frame before the turn ends */
+
+struct buf *peer_out(struct node *n, uint16_t to)
+{
+    struct peer *p = to <= NODE_NODES_MAX ? n->peers[to] : NULL;
+    if (!p || !p->out || !p->out_ready || io_conn_backlog(p->out) > PEER_BACKLOG_MAX) return NULL;
+    return &p->out_frames;
+}
+
+struct buf *peer_out_large(struct node *n, uint16_t to)
+{
+    struct buf *out = peer_out(n, to);
+    return out && n->peers[to]->out_bulk.waiting <= PEER_BACKLOG_MAX ? out : NULL;
+}
+
+void peer_send(struct node *n, uint16_t to, struct bytes frame)
+{
+    struct buf *out = peer_out(n, to);
+    if (out) buf_append_bytes(out, frame);
+}
+
+static void frames_sort(struct io_conn *c, struct bulk *b, struct buf *frames)
+{
+    for (size_t at = 0, size; at < frames->size; at += size) {
+        struct bytes frame = bytes_of(frames->data + at, frames->size - at);
+        size = wire_frame_size(frame);
+        ASSERT(size && size != SIZE_MAX);
+        frame.size = size;
+        uint64_t order = wire_frame_order(frame);
+        if (size <= BULK_FROM && !bulk_has(b, order)) {
+            buf_append_bytes(io_conn_out(c), frame);
+        } else {
+            struct buf own = size == frames->size ? *frames : buf_copy(frame);
+            if (size == frames->size) *frames = (struct buf){0};
+            bulk_put(b, order, &own, NULL, 0);
+            if (!frames->size) return;
+        }
+    }
+}
+
+/* What was said so far leaves with this turn; what is large, bit by bit from now on. */
+static void frames_send(struct io_conn *c, struct bulk *b, struct buf *frames)
+{
+    if (frames->size > BULK_FROM || b->waiting)
+        frames_sort(c, b, frames);
+    else if (frames->size)
+        buf_append_bytes(io_conn_out(c), buf_bytes(frames));
+    buf_clear(frames);
+    if (frames->capacity > 2 * BULK_FROM) buf_deinit(frames);
+}
+
+void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
+{
+    struct value *values[PAXOS_ENTRIES_MAX];
+    struct buf *out = peer_out(n, to), head = {0};
+    uint64_t size = 0;
+    ASSERT(m->entry_count <= PAXOS_ENTRIES_MAX);
+    for (uint32_t i = 0; i < m->entry_count; i++) {
+        values[i] = m->entries[i].value;
+        size += m->entries[i].size;
+    }
+    if (size <= BULK_FROM) {
+        if (out) wire_put_paxos(out, group, m, value_bytes, true);
+    } else if (peer_out_large(n, to)) {
+        struct peer *p = n->peers[to];
+        frames_send(p->out, &p->out_bulk, out);
+        wire_put_paxos(&head, group, m, value_bytes, false);
+        bulk_put(&p->out_bulk, wire_frame_order(buf_bytes(&head)), &head, values, m->entry_count);
+    }
+}
+
+bool peer_sending(const struct node *n, uint16_t to, uint32_t group)
+{
+    const struct peer *p = n->peers[to];
+    return p && bulk_has(&p->out_bulk, wire_group_order(group));
+}
+
+/* Clients' commands and the replies to them are many and small: a frame takes all of a turn. */
+static void batch_end(uint8_t type, struct buf *rows, struct buf *frames)
+{
+    if (rows->size == 0) return;
+    size_t begun = wire_begin(frames, type);
+    buf_append_bytes(frames, buf_bytes(rows));
+    wire_end(frames, begun);
+    buf_clear(rows);
+    if (rows->capacity > 2 * BATCH_BYTES) buf_deinit(rows);
+}
+
+/* A large one gets a frame of its own, and so does what follows it of the same client: others'
+ * commands pass. */
+static void put_alone(struct peer *p, const struct wire_command *c, size_t size)
+{
+    struct buf frame = {0};
+    struct bytes last = c->args.count ? c->args.v[c->args.count - 1] : (struct bytes){0};
+    struct value *held = c->memory && last.size > BULK_FROM ? value_part(c->memory, last) : NULL;
+    batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+    frames_send(p->out, &p->out_bulk, &p->out_frames);
+    (void)buf_reserve(&frame, size - (held ? last.size : 0) + 1024); /* nearly always enough */
+    size_t begun = wire_begin(&frame, WIRE_COMMAND);
+    (held ? wire_put_command_head : wire_put_command)(&frame, c);
+    if (held)
+        wire_end_before(&frame, begun, last);
+    else
+        wire_end(&frame, begun);
+    bulk_put(&p->out_bulk, wire_command_order(c->client), &frame, &held, held ? 1 : 0);
+    value_release(held);
+}
+
+void peer_put_command(struct peer *p, const struct wire_command *c)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < c->args.count; i++) size += c->args.v[i].size;
+    if (size > BULK_FROM || bulk_has(&p->out_bulk, wire_command_order(c->client))) {
+        put_alone(p, c, size);
+        return;
+    }
+    wire_put_command(&p->commands, c);
+    if (p->commands.size >= BATCH_BYTES) batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+}
+
+void peer_put_reply(struct peer *p, const struct wire_reply *r)
+{
+    wire_put_reply(&p->replies, r);
+    if (p->replies.size >= BATCH_BYTES) batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
+}
+
+void peers_flush(struct node *n)
+{
+    for (int i = 1; i <= n->node_max; i++) {
+        struct peer *p = n->peers[i];
+        if (!p) continue;
+        batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
+        batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
+        if (p->out_ready) {
+            frames_send(p->out, &p->out_bulk, &p->out_frames);
+            bulk_move(&p->out_bulk, p->out);
+        }
+        if (p->in) {
+            frames_send(p->in, &p->in_bulk, &p->in_frames);
+            bulk_move(&p->in_bulk, p->in);
+        }
+    }
+}
+
+void peer_warn(struct peer *p, const char *text, const char *who)
+{
+    struct node *n = p->node;
+    if (p->warned_at && n->now - p->warned_at < 10000 * MS) return;
+    p->warned_at = n->now;
+    node_log(n, "node %u at %s: %s", p->id, who, text);
+}

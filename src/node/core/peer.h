@@ -1,0 +1,61 @@
+/* Another node, and what is said to it. Connections are made by fleet/peers.c. */
+#ifndef SYNOD_NODE_CORE_PEER_H
+#define SYNOD_NODE_CORE_PEER_H
+
+#include "base/list.h"
+#include "node/node.h"
+#include "node/wire/bulk.h"
+#include "node/wire/wire.h"
+
+struct peer {
+    struct node *node;
+    uint16_t id;
+    char address[64];         /* as it said last, or */
+    char mapped[64];          /* ... its row did */
+    struct io_conn *out;      /* dialled by me; carries what I say */
+    bool out_ready;           /* its HELLO came back, at up_since */
+    bool out_waits, in_waits; /* a HELLO came on it, and is not on disk yet */
+    uint64_t up_since, heard_at;
+    uint64_t told_at; /* when it was last told how far groups are */
+    uint64_t full_at; /* when it last named every replica that it has */
+    uint64_t beat_at; /* its clock when it sent the last heartbeat that came here */
+    uint64_t said_at; /* my clock, no later than when it made its last word on how far groups are */
+    struct io_conn *in; /* the one it dialled, after its HELLO */
+    uint64_t dial_at, backoff;
+    bool knows_me; /* it has recorded my disk */
+    bool removed;  /* from the cluster: let go of at the next turn */
+    char client[64], http[64], zone[32];
+    uint64_t disk;  /* of the one whose HELLO was taken; 0: none */
+    uint64_t epoch; /* of its copy of the cluster map, as last said */
+    uint64_t incarnation;
+    uint64_t synced; /* its log was on disk up to here, as it last said */
+    uint64_t warned_at;
+    bool clock_known;          /* since its HELLO: */
+    int64_t clock_ms;          /* offset of its clock (clock.h) */
+    struct wire_report report; /* as it last said, at report_at */
+    uint64_t report_at;
+    struct list forwarded; /* requests sent on `out`, in order */
+    size_t allowed;        /* bytes of large replies that are under way to here (room.c) */
+    struct buf commands;   /* rows for `out` */
+    struct buf replies;    /* rows for `in` */
+    struct buf out_frames, in_frames; /* of this turn; all leave at its end */
+    struct bulk out_bulk, in_bulk;    /* large frames, both ways */
+};
+
+/* ---- peer.c ---- */
+void peer_send(struct node *n, uint16_t to, struct bytes frame);
+/* The entries' values are not copied if they are large. */
+void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m);
+/* Some of what was sent to the group's replica there, and is large, has not left yet. */
+bool peer_sending(const struct node *n, uint16_t to, uint32_t group);
+/* As peer_out, for what may be large: NULL also where much waits already. */
+struct buf *peer_out_large(struct node *n, uint16_t to);
+struct buf *peer_out(struct node *n,
+                     uint16_t to); /* NULL: not connected, or too much waits already */
+/* Rows of this turn's frames. To be called only where peer_out gives something, and with `in`. */
+void peer_put_command(struct peer *p, const struct wire_command *c);
+void peer_put_reply(struct peer *p, const struct wire_reply *r);
+void peers_flush(struct node *n);                                  /* at the end of the turn */
+void peer_warn(struct peer *p, const char *text, const char *who); /* now and then */
+
+#endif

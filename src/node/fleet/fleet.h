@@ -1,0 +1,122 @@
+/* fleet: which nodes there are, and which replicas they hold. Founding and joining; connections
+ * (peers.c); the map (ring.c). A dead node's replicas are replaced here: driver.c gives it up and
+ * writes into the map where they shall live, each group's leader makes it so (reconcile.c), by a
+ * new replica (replica.c) and a snapshot (transfer.c).
+ *
+ * For `front`, which shows it, and the turn. It promises: it remembers nothing that is not in the
+ * map or in a group's log, so whoever leads next goes on. */
+#ifndef SYNOD_NODE_FLEET_FLEET_H
+#define SYNOD_NODE_FLEET_FLEET_H
+
+#include "node/call/request.h"
+
+struct fleet_hooks {
+    void (*job_frame)(struct peer *p, struct bytes payload);
+    void (*report)(struct node *n, struct wire_report *r); /* what the node says of itself */
+};
+
+/* ---- driver.c ---- */
+void driver_turn(struct node *n);
+void driver_heard(struct node *n, uint16_t node, const struct wire_state *s); /* a leader's row */
+void driver_free(struct node *n);
+void driver_plan(struct node *n, struct buf *out);          /* what would be moved, for people */
+uint64_t driver_keys(const struct node *n, uint32_t group); /* as its leader last said */
+uint64_t driver_load(const struct node *n, uint32_t group);
+
+/* ---- found.c ---- */
+void node_take_part(struct node *n);
+void node_identified(struct node *n); /* the node's id is known now */
+/* At the start. False: `error` says why. */
+bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size);
+void ring_found(struct node *n);
+
+/* ---- health.c ---- */
+void health_turn(struct node *n);
+void health_spread_leaders(struct node *n);
+
+/* ---- join.c ---- */
+bool join_start(struct node *n, char *error, size_t error_size);
+void join_turn(struct node *n);
+void join_free(struct node *n);
+void join_on_request(struct node *n, struct io_conn *c, struct bytes payload);
+void join_conn_lost(struct node *n, struct io_conn *c);
+void join_free_askers(struct node *n);
+
+/* ---- merge.c ---- */
+bool merge_report(struct group *g);    /* any replica: tells the keeper of one that is done */
+void merge_reconcile(struct group *g); /* leader: steps toward a merge, either side */
+/* A valid DATA entry is about to be applied. False: it is a merge that cannot be followed. */
+bool merge_follow(struct group *g, const struct paxos_entry *e);
+
+/* ---- past.c ---- */
+bool past_is(const struct node *n, const struct peer *p, const struct wire_hello *h);
+void past_refuse(struct node *n, struct io_conn *c, struct peer *p);
+/* Another node refuses this one. False: for something else. */
+bool past_refused(struct node *n, struct peer *p, const char *text);
+/* Its disk (disk: as it is known; 0: not) and its life are written down; peers_noted follows. */
+void past_note(struct node *n, const struct peer *p, const struct wire_hello *h, uint64_t disk);
+bool past_is_noted(const struct node *n); /* all of them are on disk */
+void past_free(struct node *n);
+
+/* ---- peers.c ---- */
+void peers_start(struct node *n);
+void peer_update(struct node *n, uint16_t id); /* its row is new or changed */
+void peers_turn(struct node *n);
+bool peers_changed(struct node *n); /* since the last call: silence, connections, support */
+void peers_free(struct node *n);
+extern const struct io_handler peer_in_handler;
+void peers_noted(struct node *n); /* what was said in HELLOs is on disk */
+
+/* ---- reconcile.c ---- */
+void reconcile(struct group *g);
+bool reconcile_rests(struct group *g); /* it has nothing to do before the map, a report or a
+                                          configuration changes */
+/* Sends SYNOD MAP what number... to the keeper, about this group. */
+void reconcile_ask(struct group *g, const char *what, const uint64_t *number, uint32_t count,
+                   call_done *done);
+void reconcile_told(void *ctx, struct outcome got); /* that all of them end with */
+/* One step toward an entry that stands alone: writes wait until it is applied. */
+void reconcile_alone(struct group *g, void (*run)(void *ctx, struct view *v));
+
+/* ---- replica.c ---- */
+void replica_yield(struct group *g, struct group *heir, uint64_t at); /* its slots are heir's now */
+bool replicas_open(struct node *n, char *error, size_t error_size);   /* at start, before the log */
+void replica_on_create(struct peer *p, struct bytes payload);
+void replica_tell(struct group *g, struct group_peer *gp); /* leader: you are to have a replica */
+void replica_born(void *ctx, struct shard *s, const struct shard_record *newborn);
+void replica_drop(struct group *g);
+void replica_forget_birth(struct group *g);
+void replica_slow(struct group *g);
+
+/* ---- ring.c ---- */
+bool ring_load(struct node *n, char *error, size_t error_size); /* at start */
+int ring_save_now(struct node *n); /* blocking; 0 or a negative errno */
+void ring_free(struct node *n);
+void ring_take(struct node *n, const struct ring_row *row);
+void ring_row_stored(void *ctx, struct bytes suffix, struct bytes value);
+void ring_turn(struct node *n);
+void ring_put_ask(const struct node *n,
+                  struct buf *out); /* "which rows do you have that I lack?" */
+void ring_heard(struct peer *p, uint64_t epoch);
+void ring_on_ask(struct peer *p, struct bytes payload);
+void ring_on_rows(struct peer *p, struct bytes payload);
+void ring_put_rows(struct node *n, uint64_t above, struct buf *out);
+/* Sends a SYNOD MAP command (words after MAP) to the keeper; done is called once. */
+void ring_ask(struct node *n, const struct bytes *word, uint32_t count, call_done *done, void *ctx);
+
+/* ---- transfer.c ---- */
+void transfer_slow(struct group *g);
+void transfer_stop(struct group *g, struct group_peer *gp); /* the one to this member */
+void transfer_end(struct group *g);                         /* all of the group's, both ways */
+uint64_t transfer_floor(const struct group *g); /* positions from here on are needed after one */
+void transfer_on_begin(struct peer *p, struct bytes payload);
+void transfer_on_chunk(struct peer *p, struct bytes payload);
+void transfer_on_ack(struct peer *p, struct bytes payload);
+struct transfer_progress {
+    int percent;
+    uint64_t bytes, ms; /* sent so far, in this time */
+};
+/* Of a snapshot on its way to the node. False: there is none. */
+bool transfer_progress(struct group *g, uint16_t node, struct transfer_progress *out);
+
+#endif

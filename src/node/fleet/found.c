@@ -1,0 +1,263 @@
+/* Who this node is: of a cluster that it founds, that it is to join, or that its data directory
+ * names. */
+#include "node/fleet/fleet.h"
+#include "base/assert.h"
+#include "base/hash.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+static int address_compare(const void *a, const void *b)
+{
+    size_t x = strlen(a), y = strlen(b);
+    return x != y ? (x > y) - (x < y) : strcmp(a, b);
+}
+
+/* The founding list, sorted, so that each node numbers all alike. */
+static bool found_parse(const char *list, struct identity *id, char *error, size_t error_size)
+{
+    const char *at = list;
+    while (*at) {
+        size_t size = strcspn(at, ",");
+        if (size == 0 || size >= sizeof id->address[0] || id->node_count == NODE_FOUND_MAX) {
+            snprintf(error, error_size,
+                     "--found must be 1 to %d addresses HOST:PORT separated by commas, got '%s'",
+                     NODE_FOUND_MAX, list);
+            return false;
+        }
+        memcpy(id->address[++id->node_count], at, size);
+        at += size;
+        if (*at == ',') at++;
+    }
+    qsort(id->address[1], id->node_count, sizeof id->address[0], address_compare);
+    for (int i = 2; i <= id->node_count; i++) {
+        if (strcmp(id->address[i - 1], id->address[i]) != 0) continue;
+        snprintf(error, error_size, "--found names %s twice", id->address[i]);
+        return false;
+    }
+    return id->node_count > 0;
+}
+
+static uint64_t cluster_id(const struct identity *id)
+{
+    uint64_t h = 0x73796e6f64u;
+    for (int i = 1; i <= id->node_count; i++) h = hash64(bytes_str(id->address[i]), h);
+    return h;
+}
+
+static bool identity_found(struct node *n, char *error, size_t error_size)
+{
+    struct identity *id = &n->identity;
+    const struct node_config *c = &n->config;
+    *id = (struct identity){0};
+    if (c->witness) {
+        snprintf(error, error_size, "--witness goes with --join: founding nodes hold data");
+        return false;
+    }
+    if (!found_parse(c->found ? c->found : c->peer, id, error, error_size)) return false;
+    for (int i = 1; i <= id->node_count; i++)
+        if (strcmp(id->address[i], c->peer) == 0) id->node = (uint16_t)i;
+    if (!id->node) {
+        snprintf(error, error_size, "--found does not contain this node's own peer address %s",
+                 c->peer);
+        return false;
+    }
+    id->groups = c->groups ? c->groups : 16;
+    id->replicas = c->replicas ? c->replicas : (id->node_count < 5 ? id->node_count : 5);
+    if (id->groups > NODE_GROUPS_MAX || id->replicas > id->node_count ||
+        id->replicas > PAXOS_MEMBERS_MAX) {
+        snprintf(error, error_size,
+                 "--groups is at most %d and --replicas at most the number of nodes (%u) and %d",
+                 NODE_GROUPS_MAX, id->node_count, PAXOS_MEMBERS_MAX);
+        return false;
+    }
+    id->cluster = cluster_id(id);
+    id->disk = io_random(n->io) | 1;
+    id->disks[id->node] = id->disk;
+    id->founded = id->node_count == 1;
+    return true;
+}
+
+/* A node that is to join has a disk, and gets the rest from the cluster (join.c). */
+static bool identity_join(struct node *n, char *error, size_t error_size)
+{
+    if (n->config.found || n->config.groups || n->config.replicas) {
+        snprintf(
+            error, error_size,
+            "--join goes with neither --found nor --groups nor --replicas: the cluster has them");
+        return false;
+    }
+    n->identity = (struct identity){.disk = io_random(n->io) | 1, .witness = n->config.witness};
+    return true;
+}
+
+static bool identity_agrees(struct node *n, char *error, size_t error_size)
+{
+    struct identity given = {0}, *id = &n->identity;
+    const struct node_config *c = &n->config;
+    if (c->witness && !id->witness) {
+        snprintf(error, error_size,
+                 "this data directory is of a node that holds data; a witness needs a directory of "
+                 "its own");
+        return false;
+    }
+    if (!id->node_count) { /* it joined; where it listens is in the map, and may change */
+        if (!c->found) return true;
+        /* The place of one that founded: it is started as that one was. */
+        if (!found_parse(c->found, &given, error, error_size)) return false;
+        if (id->join[0] && (!id->cluster || cluster_id(&given) == id->cluster)) return true;
+        snprintf(
+            error, error_size,
+            "this data directory joined a cluster; leave --found out or use another directory");
+        return false;
+    }
+    if (c->found && !found_parse(c->found, &given, error, error_size)) return false;
+    /* Once it is founded the map says where nodes are, and they do: they may have moved since. */
+    if (c->found && !id->founded && cluster_id(&given) != id->cluster) {
+        snprintf(error, error_size,
+                 "--found differs from the list this data directory was founded with; leave it out "
+                 "or use another directory");
+        return false;
+    }
+    if ((c->groups && c->groups != id->groups) || (c->replicas && c->replicas != id->replicas)) {
+        snprintf(error, error_size,
+                 "this data directory was founded with %u groups and %u replicas; leave --groups "
+                 "and --replicas out",
+                 id->groups, id->replicas);
+        return false;
+    }
+    if (id->node_count > 1 && !id->founded && strcmp(id->address[id->node], c->peer) != 0) {
+        snprintf(error, error_size,
+                 "this data directory belongs to node %u with peer address %s, not %s; start it "
+                 "with --peer %s",
+                 id->node, id->address[id->node], c->peer, id->address[id->node]);
+        return false;
+    }
+    return true;
+}
+
+/* Nothing that another node, or a client, was ever told depends on an identity under which no log
+ * was begun; everything does on one under which a log was. */
+static bool identity_has_its_log(struct node *n, enum identity_result *result, int logs,
+                                 char *error, size_t error_size)
+{
+    if (*result == IDENTITY_E_DAMAGED && !logs)
+        *result = IDENTITY_NONE; /* the very first save was cut short */
+    if (*result == IDENTITY_NONE && logs) {
+        snprintf(error, error_size,
+                 "the data directory has a log but no identity file; bring the file back, or use "
+                 "another directory");
+        return false;
+    }
+    if (*result == IDENTITY_FOUND && !logs && n->identity.founded && n->identity.node_count != 1) {
+        snprintf(error, error_size,
+                 "the log is missing in a data directory that took part in a cluster; bring it "
+                 "back, or rebuild the node from its peers");
+        return false;
+    }
+    return true;
+}
+
+static void count_file(void *ctx, const char *name)
+{
+    (void)name;
+    ++*(int *)ctx;
+}
+
+bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
+{
+    int logs = 0;
+    enum identity_result result = identity_load(n->io, &n->identity);
+    (void)io_file_list(n->io, "log-", count_file, &logs);
+    if (result != IDENTITY_E_IO && !identity_has_its_log(n, &result, logs, error, error_size))
+        return false;
+    *fresh = result == IDENTITY_NONE;
+    switch (result) {
+    case IDENTITY_E_IO:
+        snprintf(error, error_size,
+                 "cannot read the identity file; check the data directory's permissions and disk");
+        return false;
+    case IDENTITY_E_DAMAGED:
+        snprintf(error, error_size,
+                 "the identity file is damaged (fewer than two of its four copies are sound); the "
+                 "node must be rebuilt from its peers "
+                 "with an empty data directory under a new id");
+        return false;
+    case IDENTITY_NONE:
+        if (n->config.join ? !identity_join(n, error, error_size)
+                           : !identity_found(n, error, error_size))
+            return false;
+        break;
+    case IDENTITY_FOUND:
+        if (!identity_agrees(n, error, error_size)) return false;
+        if (n->config.restored) identity_forget(&n->identity);
+        break;
+    }
+    identity_live(&n->identity, io_random(n->io));
+    int saved = identity_save(n->io, &n->identity);
+    if (saved) snprintf(error, error_size, "cannot write the identity file: %s", strerror(-saved));
+    return saved == 0;
+}
+
+/* The map that every founding node knows without asking: epoch 0. */
+void ring_found(struct node *n)
+{
+    const struct identity *id = &n->identity;
+    uint32_t replicas = id->replicas < id->node_count || id->node_count > 2 ? id->replicas : 3;
+    n->ring = (struct ring_settings){.cluster = id->cluster,
+                                     .replicas = replicas,
+                                     .next_group = id->groups,
+                                     .next_node = (uint16_t)(id->node_count + 1),
+                                     .grace_ms = n->config.grace_ms,
+                                     .moves_max = 4};
+    n->ring_there = true;
+    for (uint16_t i = 1; i <= id->node_count; i++) {
+        struct ring_node *row = &n->ring_node[i];
+        *row = (struct ring_node){.id = i, .state = RING_NODE_SERVING, .capacity = 100};
+        memcpy(row->peer, id->address[i], sizeof row->peer);
+    }
+    for (uint32_t i = 0; i < id->groups; i++) {
+        struct group *g = group_at(n, i);
+        struct ring_group *row = &g->row;
+        *row =
+            (struct ring_group){.id = i,
+                                .state = RING_GROUP_SERVING,
+                                .slot_lo = (uint16_t)((uint64_t)SLOT_COUNT * i / id->groups),
+                                .slot_hi = (uint16_t)((uint64_t)SLOT_COUNT * (i + 1) / id->groups)};
+        row->config.count = (uint8_t)id->replicas;
+        row->config.next_replica = (uint16_t)(id->node_count + 1);
+        for (uint32_t r = 0; r < id->replicas; r++) {
+            uint16_t node = (uint16_t)((i + r) % id->node_count + 1);
+            row->config.member[r] = (struct paxos_member){.replica = node, .node = node};
+        }
+        g->slot_lo = row->slot_lo;
+        g->slot_hi = row->slot_hi;
+        g->config = row->config;
+    }
+}
+
+static void run_id_make(struct node *n)
+{
+    for (int i = 0; i < 40; i++)
+        n->run_id[i] =
+            "0123456789abcdef"[hash_mix(n->identity.disk + (uint64_t)(n->identity.node * 64 + i)) &
+                               15];
+}
+
+void node_take_part(struct node *n)
+{
+    ASSERT(!n->taking_part && n->identity.founded);
+    /* A node that never promised anything to anybody need not wait for promises it may have
+     * forgotten. */
+    bool fresh = n->identity.incarnation == 1 || MUTANT(MUTANT_NO_RESTART_WAIT);
+    lease_init(&n->leases, n->identity.node, (uint32_t)n->identity.incarnation,
+               n->config.lease_ms * MS, n->config.drift_ppm, io_now(n->io), fresh);
+    n->taking_part = true;
+    for (uint32_t i = 0; i < n->group_count && !n->dead; i++) group_start(n->group[i]);
+}
+
+void node_identified(struct node *n)
+{
+    run_id_make(n);
+    peers_start(n);
+}

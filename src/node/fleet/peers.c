@@ -1,0 +1,818 @@
+/* Connections between nodes. Each node dials every other and says what it has to say there; what it
+ * hears comes on the connections the others dialled. The first frame each way is a HELLO; a node
+ * whose disk is not the one that was recorded is told so, and stops. */
+#include "node/fleet/fleet.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+
+#include <stdio.h>
+
+#define HELLO_MAX     4096 /* bytes that a connection may make us keep before it said who it is */
+#define BACKOFF_FIRST (20 * MS)
+#define BACKOFF_MAX   (500 * MS)
+#define PEER_SILENCE  (1600 * MS)
+#define STATE_FULL    8
+#define REMOVED       "REMOVED " /* begins a refusal that is for good */
+
+/* The disk that node `id` is known by; 0: none yet. */
+static uint64_t disk_of(const struct node *n, uint16_t id)
+{
+    if (id > NODE_NODES_MAX) return 0;
+    bool mapped = n->ring_node[id].disk && !MUTANT(MUTANT_LOST_DISK_REJOIN);
+    if (mapped) return n->ring_node[id].disk;
+    return id <= n->identity.node_count ? n->identity.disks[id] : 0;
+}
+
+/* ---- clocks ---- */
+
+static int64_t boot_ms(const struct node *n)
+{
+    return (int64_t)(n->now / MS);
+}
+
+/* Everybody whom this node met in its life counts: clocks go on while nodes are silent. */
+static void clock_heard(struct peer *p, int64_t wall_ms)
+{
+    struct node *n = p->node;
+    int64_t offset[NODE_NODES_MAX + 1];
+    uint32_t count = 0;
+    p->clock_ms = wall_ms - boot_ms(n);
+    p->clock_known = true;
+    for (uint16_t i = 1; i <= n->node_max; i++)
+        if (n->peers[i] && n->peers[i]->clock_known) offset[count++] = n->peers[i]->clock_ms;
+    clock_compare(&n->clock, offset, count);
+}
+
+static void say_hello(struct node *n, struct io_conn *c, uint16_t to)
+{
+    struct lives lives = n->identity.lives;
+    if (n->identity.past) lives = (struct lives){0};
+    wire_put_hello(io_conn_out(c), &(struct wire_hello){.cluster = n->identity.cluster,
+                                                        .node = n->identity.node,
+                                                        .disk = n->identity.disk,
+                                                        .lives = lives,
+                                                        .log_end = n->log_end,
+                                                        .incarnation = n->identity.incarnation,
+                                                        .knows = disk_of(n, to),
+                                                        .wall_ms = clock_own(&n->clock, boot_ms(n)),
+                                                        .peer = bytes_str(n->peer_address),
+                                                        .client = bytes_str(n->listen),
+                                                        .http = bytes_str(n->http),
+                                                        .zone = bytes_str(n->zone)});
+}
+
+/* ---- hello ---- */
+
+static void copy_text(char *to, size_t size, struct bytes from)
+{
+    size_t count = from.size < size - 1 ? from.size : size - 1;
+    if (count) memcpy(to, from.data, count);
+    to[count] = 0;
+}
+
+/* The disk that a node had when this one first met it is the only one whose promises count
+ * (PROTOCOLS 0.4). */
+static bool disk_is_known(const struct node *n, const struct peer *p, const struct wire_hello *h)
+{
+    uint64_t known = disk_of(n, p->id);
+    return known == h->disk || !known || MUTANT(MUTANT_LOST_DISK_REJOIN);
+}
+
+/* A fresh disk takes part only once a majority of the other founding nodes (of three: both) has
+ * recorded it. Two lives of one node with different disks would need two such majorities; these
+ * share a node, and it refuses the second (disk_is_known). Otherwise a node that lost its disk
+ * could outvote what it had accepted, together with one that never met its earlier self. */
+static bool enough_know_me(const struct node *n)
+{
+    int others = n->identity.node_count - 1, know = 0;
+    for (int i = 1; i <= n->identity.node_count; i++) know += n->peers[i] && n->peers[i]->knows_me;
+    return know > others / 2;
+}
+
+static void found_if_complete(struct node *n)
+{
+    if (n->identity.founded || n->identity.past || !past_is_noted(n) || !enough_know_me(n)) return;
+    n->identity.founded = true;
+    int error = identity_save(n->io, &n->identity);
+    if (error) {
+        node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
+        return;
+    }
+    node_log(n, "cluster of %u nodes founded; this is node %u", n->identity.node_count,
+             n->identity.node);
+    node_take_part(n);
+}
+
+/* The disk that this id is known by was let go of for good: its node was removed, or given up when
+ * another disk joined at its address. */
+static bool is_removed(struct node *n, const struct wire_hello *h, char *text, size_t size)
+{
+    const struct ring_node *row = &n->ring_node[h->node];
+    uint16_t heir = ring_heir(n, h->node);
+    if (row->disk != h->disk || (row->state != RING_NODE_REMOVED && !heir)) return false;
+    if (heir)
+        snprintf(text, size,
+                 REMOVED "node %u was given up when node %u joined at its address with another "
+                         "data directory; this old one is not needed any more",
+                 h->node, heir);
+    else
+        snprintf(text, size,
+                 REMOVED "node %u was removed from the cluster; its data directory is not needed "
+                         "any more",
+                 h->node);
+    return true;
+}
+
+/* It may not know it, and may still hold what it was to drop. It believes the map, from a peer that
+ * it knows. */
+static void say_removed(struct node *n, struct io_conn *c, uint16_t id, const char *text)
+{
+    struct buf *out = io_conn_out(c);
+    say_hello(n, c, id);
+    size_t begun = wire_begin(out, WIRE_RING);
+    ring_put_rows(n, 0, out);
+    wire_end(out, begun);
+    wire_put_text(out, WIRE_REFUSE, text);
+}
+
+static struct peer *peer_new(struct node *n, uint16_t id);
+
+/* A node that the map here has not: it joined while this one was away, and may be the only one left
+ * that both lives and can tell it the map. One that dials is believed that much; by the map's rows
+ * its address is known, or that it was removed. */
+static struct peer *stranger(struct node *n, uint16_t id)
+{
+    if (n->ring_node[id].id) return NULL;
+    return peer_new(n, id);
+}
+
+/* NULL: refused (the text was sent). */
+static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
+{
+    char text[256];
+    if (!n->identity.node) return NULL; /* of no cluster yet; whoever dials is ahead of us */
+    if (h->cluster != n->identity.cluster) {
+        snprintf(text, sizeof text,
+                 "this is cluster %016llx, you are of %016llx: were all nodes started with the "
+                 "same --found list?",
+                 (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+        node_log(n, "refused %s: it is of another cluster (%016llx; this is %016llx)", c->peer,
+                 (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
+        return NULL;
+    }
+    if (h->node == 0 || h->node > NODE_NODES_MAX || h->node == n->identity.node) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE,
+                      "your node id is not one that this cluster could give you");
+        return NULL;
+    }
+    struct peer *p = n->peers[h->node];
+    if (is_removed(n, h, text, sizeof text)) {
+        say_removed(n, c, h->node, text);
+        return NULL;
+    }
+    if (!p && !c->user) p = stranger(n, h->node);
+    if (!p) return NULL; /* it was removed; or not the one that was dialled */
+    if (!disk_is_known(n, p, h)) {
+        snprintf(text, sizeof text,
+                 "node %u lost its disk: the cluster knows it by another one. Bring the old data "
+                 "directory back, or start the empty one with --join to rebuild it as a new node",
+                 p->id);
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+        peer_warn(p, "refused: it came with a new disk under its old id", c->peer);
+        return NULL;
+    }
+    if (past_is(n, p, h)) {
+        past_refuse(n, c, p);
+        return NULL;
+    }
+    past_note(n, p, h, disk_of(n, p->id));
+    if (h->knows == n->identity.disk) p->knows_me = true;
+    p->incarnation = h->incarnation;
+    clock_heard(p, h->wall_ms);
+    if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
+    copy_text(p->client, sizeof p->client, h->client);
+    copy_text(p->http, sizeof p->http, h->http);
+    copy_text(p->zone, sizeof p->zone, h->zone);
+    return p;
+}
+
+/* ---- what comes on either connection ---- */
+
+static void on_state(struct node *n, struct peer *p, struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    struct wire_state s;
+    wire_get_report(&r, &p->report);
+    p->report_at = n->now;
+    if (p->report.full) p->full_at = n->now;
+    clock_heard(p, p->report.wall_ms);
+    if (p->report.echo > p->said_at && p->report.echo <= n->now) p->said_at = p->report.echo;
+    ring_heard(p, p->report.epoch);
+    while (reader_left(&r) && wire_get_state(&r, &s)) {
+        if (s.group >= n->group_count) continue;
+        struct group *g = n->group[s.group];
+        if (s.leads) driver_heard(n, p->id, &s);
+        if (g->px) {
+            group_peer_state(g, p->id, &s);
+        } else if (s.leads && g->leader_hint != p->id) { /* no replica here: this is how to know */
+            g->leader_hint = p->id;
+            n->leader_epoch++;
+            group_retry(g);
+        }
+    }
+}
+
+static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struct value *whole)
+{
+    struct bytes message;
+    uint32_t group;
+    if (!wire_get_paxos(payload, &group, &message) || group >= n->group_count) {
+        n->stats.bad_frames++;
+        return;
+    }
+    if (n->taking_part) group_message(n->group[group], message, whole, p->id);
+}
+
+static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
+{
+    struct lease_heartbeat hb;
+    uint64_t synced;
+    if (!wire_get_heartbeat(payload, &hb, &synced) || !n->taking_part) return;
+    if (synced > p->synced) p->synced = synced;
+    p->beat_at = hb.t_send;
+    struct lease_answer a = lease_on_heartbeat(&n->leases, p->id, &hb, io_now(n->io));
+    struct buf *out = peer_out(n, p->id);
+    if (out) wire_put_answer(out, &a);
+}
+
+/* Its word ends only a node that never took part, or one that was removed: that is said of the disk
+ * alone that this node has, so never by another cluster that has the address now. What was removed
+ * while it was away may still hold replicas: they were rebuilt elsewhere first. */
+static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
+{
+    char text[300];
+    copy_text(text, sizeof text, payload);
+    if (strncmp(text, REMOVED, strlen(REMOVED)) == 0)
+        node_fatal(n, "%s", text + strlen(REMOVED));
+    else if (past_refused(n, p, text))
+        return;
+    else if (n->identity.founded)
+        peer_warn(p, text, p->address);
+    else
+        node_fatal(n, "node %u refused this one: %s", p->id, text);
+}
+
+static bool on_commands(struct node *n, struct peer *p, struct io_conn *c, struct bytes payload,
+                        struct value *whole)
+{
+    struct reader r = reader_of(payload);
+    struct wire_command command;
+    while (reader_left(&r) && c == p->in && !n->dead) {
+        if (!wire_get_command(&r, &command, &n->scratch)) return false;
+        if (command.args.count)
+            request_remote(p, c, &command, whole);
+        else
+            room_told(p, &command);
+    }
+    return c == p->in;
+}
+
+static bool on_replies(struct peer *p, struct io_conn *c, struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    struct wire_reply reply;
+    while (reader_left(&r) && c == p->out) {
+        if (!wire_get_reply(&r, &reply)) return false;
+        request_replied(p, &reply);
+    }
+    return c == p->out;
+}
+
+/* whole: what the payload lies in, if it may be kept; else NULL. False: the connection must be
+ * closed. */
+static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
+                     struct bytes payload, struct value *whole)
+{
+    struct lease_answer answer;
+
+    switch (type) {
+    case WIRE_HEARTBEAT: on_heartbeat(n, p, payload); return true;
+    case WIRE_ANSWER:
+        if (n->taking_part && wire_get_answer(payload, &answer))
+            lease_on_answer(&n->leases, p->id, &answer, io_now(n->io));
+        return true;
+    case WIRE_STATE: on_state(n, p, payload); return true;
+    case WIRE_PAXOS: on_paxos(n, p, payload, whole); return true;
+    case WIRE_RING_ASK: ring_on_ask(p, payload); return true;
+    case WIRE_RING: ring_on_rows(p, payload); return true;
+    case WIRE_CREATE: replica_on_create(p, payload); return true;
+    case WIRE_SNAP_BEGIN: transfer_on_begin(p, payload); return true;
+    case WIRE_SNAP_CHUNK: transfer_on_chunk(p, payload); return true;
+    case WIRE_SNAP_ACK: transfer_on_ack(p, payload); return true;
+    case WIRE_JOB: n->fleet->job_frame(p, payload); return true;
+    case WIRE_COMMAND:
+        if (!on_commands(n, p, c, payload, whole)) break;
+        return true;
+    case WIRE_REPLY:
+        if (!on_replies(p, c, payload)) break;
+        return true;
+    case WIRE_REFUSE: on_refuse(n, p, payload); return false;
+    default: break;
+    }
+    n->stats.bad_frames++;
+    return false;
+}
+
+static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wire_hello *h);
+
+/* As bulk_take. Who did not say yet who it is sends nothing in pieces. */
+static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, struct bytes *frame,
+                         struct value **whole)
+{
+    if (p) return bulk_take(c == p->in ? &p->in_bulk : &p->out_bulk, in, frame, whole);
+    size_t size = wire_frame_size(in);
+    *whole = NULL;
+    *frame = bytes_of(in.data, size == SIZE_MAX ? 0 : size);
+    return size;
+}
+
+/* Takes whole frames off `in`. hello: called for a HELLO; returns the peer, or NULL to close. */
+static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, struct peer **peer,
+                          struct peer *(*hello)(struct node *, struct io_conn *,
+                                                const struct wire_hello *))
+{
+    size_t done = 0;
+    while (done < in.size && !n->dead) {
+        struct bytes rest = bytes_of(in.data + done, in.size - done), frame, payload;
+        struct value *whole;
+        size_t size = next_frame(*peer, c, rest, &frame, &whole);
+        uint8_t type;
+        if (size == 0) break;
+        if (size != SIZE_MAX && !frame.size) { /* a part of one */
+            done += size;
+            continue;
+        }
+        io_doing(n->io, "taking a peer's frame", UINT32_MAX);
+        bool good = size != SIZE_MAX && wire_open(frame, &type, &payload);
+        if (!good) n->stats.bad_frames++;
+        if (good && type == WIRE_HELLO && !*peer) {
+            struct wire_hello h;
+            *peer = wire_get_hello(payload, &h) ? hello(n, c, &h) : NULL;
+            good = *peer != NULL;
+        } else if (good && *peer) {
+            good = on_frame(n, *peer, c, type, payload, whole);
+        } else if (good && type == WIRE_JOIN && hello == in_hello) {
+            join_on_request(n, c, payload);
+        } else if (good && type == WIRE_REFUSE && c->user) {
+            on_refuse(n, c->user, payload);
+            good = false;
+        } else {
+            good = false;
+        }
+        value_release(whole);
+        if (!good) return SIZE_MAX;
+        done += size;
+    }
+    return done;
+}
+
+/* Nothing is said to a node, or taken from it, before what it said of itself is on disk here. */
+static void greet(struct peer *p)
+{
+    struct node *n = p->node;
+    if (!past_is_noted(n)) return;
+    if (p->in_waits && p->in) {
+        say_hello(n, p->in, p->id);
+        if (!p->address[0]) ring_put_ask(n, io_conn_out(p->in));
+    }
+    if (p->out_waits && p->out) {
+        p->out_ready = true;
+        p->up_since = p->heard_at = n->now;
+        p->told_at = 0;
+        n->state_at = 0;
+        p->backoff = 0;
+        for (uint32_t i = 0; i < n->group_count; i++) group_retry(n->group[i]);
+    }
+    p->in_waits = p->out_waits = false;
+    found_if_complete(n);
+}
+
+void peers_noted(struct node *n)
+{
+    for (int i = 1; i <= n->node_max && !n->dead; i++)
+        if (n->peers[i] && (n->peers[i]->in_waits || n->peers[i]->out_waits)) greet(n->peers[i]);
+}
+
+/* ---- connections that others dialled ---- */
+
+/* Who asked on it must not be answered on another one: there the numbers may mean other commands.
+ */
+static void in_lost(struct peer *p)
+{
+    request_conn_lost(p->node, p->in);
+    buf_clear(&p->replies);
+    buf_clear(&p->in_frames);
+    bulk_reset(&p->in_bulk);
+}
+
+static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wire_hello *h)
+{
+    struct peer *p = hello_check(n, c, h);
+    if (!p) return NULL;
+    if (p->in && p->in != c) {
+        in_lost(p);
+        io_conn_set_user(p->in, NULL);
+        io_conn_close(p->in, false);
+    }
+    p->in = c;
+    io_conn_set_user(c, p);
+    io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
+    p->in_waits = true;
+    greet(p);
+    return p;
+}
+
+static void in_opened(void *ctx, struct io_conn *c)
+{
+    (void)ctx;
+    io_conn_set_limit(c, HELLO_MAX);
+}
+
+static void in_closed(void *ctx, struct io_conn *c, int error)
+{
+    struct node *n = ctx;
+    struct peer *p = c->user;
+    (void)error;
+    node_begin(n);
+    join_conn_lost(n, c);
+    if (!p || p->in != c) return;
+    in_lost(p);
+    p->in = NULL;
+}
+
+static size_t in_data(void *ctx, struct io_conn *c, struct bytes in)
+{
+    struct node *n = ctx;
+    struct peer *p = c->user;
+    node_begin(n);
+    size_t done = take_frames(n, c, in, &p, in_hello);
+    if (p) p->heard_at = n->now;
+    if (done != SIZE_MAX) return done;
+    if (!n->dead) {
+        in_closed(n, c, 0);
+        io_conn_close(c, true);
+    }
+    return in.size;
+}
+
+static void in_hang_up(struct peer *p)
+{
+    struct io_conn *c = p->in;
+    if (!c) return;
+    in_closed(p->node, c, 0);
+    io_conn_set_user(c, NULL);
+    io_conn_close(c, false);
+}
+
+static void in_drained(void *ctx, struct io_conn *c)
+{
+    struct peer *p = c->user;
+    (void)ctx;
+    if (p && p->in == c) bulk_move(&p->in_bulk, c);
+}
+
+const struct io_handler peer_in_handler = {
+    .opened = in_opened, .data = in_data, .drained = in_drained, .closed = in_closed};
+
+/* ---- connections that I dial ---- */
+
+static void out_down(struct peer *p)
+{
+    struct node *n = p->node;
+    p->out = NULL;
+    p->out_ready = p->out_waits = false;
+    buf_clear(&p->commands);
+    buf_clear(&p->out_frames);
+    bulk_reset(&p->out_bulk);
+    p->backoff = p->backoff ? p->backoff * 2 : BACKOFF_FIRST;
+    if (p->backoff > BACKOFF_MAX) p->backoff = BACKOFF_MAX;
+    p->dial_at = n->now + p->backoff / 2 + io_random(n->io) % (p->backoff / 2);
+    request_peer_lost(p);
+}
+
+static void out_opened(void *ctx, struct io_conn *c)
+{
+    (void)ctx;
+    io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
+}
+
+static struct peer *out_hello(struct node *n, struct io_conn *c, const struct wire_hello *h)
+{
+    struct peer *p = hello_check(n, c, h), *dialled = c->user;
+    if (!p || p != dialled) return NULL;
+    p->out_waits = true;
+    greet(p);
+    return p;
+}
+
+static size_t out_data(void *ctx, struct io_conn *c, struct bytes in)
+{
+    struct peer *p = ctx, *at = p->out_ready || p->out_waits ? p : NULL;
+    struct node *n = p->node;
+    node_begin(n);
+    size_t done = take_frames(n, c, in, &at, out_hello);
+    if (done != SIZE_MAX) return done;
+    if (!n->dead) {
+        io_conn_close(c, false);
+        out_down(p);
+    }
+    return in.size;
+}
+
+static void out_closed(void *ctx, struct io_conn *c, int error)
+{
+    struct peer *p = ctx;
+    (void)c;
+    (void)error;
+    node_begin(p->node);
+    out_down(p);
+}
+
+static void out_drained(void *ctx, struct io_conn *c)
+{
+    struct peer *p = ctx;
+    bulk_move(&p->out_bulk, c);
+}
+
+static const struct io_handler peer_out_handler = {
+    .opened = out_opened, .data = out_data, .drained = out_drained, .closed = out_closed};
+
+/* An address of those that this node was started with, but its own; false: there is none. */
+static bool hint(struct node *n, char *out, size_t size)
+{
+    const char *list = n->config.found ? n->config.found : n->config.join;
+    uint32_t count = 0;
+    for (const char *at = list; at && *at; at += *at == ',') {
+        size_t length = strcspn(at, ",");
+        bool own = length == strlen(n->peer_address) && !memcmp(at, n->peer_address, length);
+        if (!own && length < size && io_random(n->io) % ++count == 0)
+            copy_text(out, size, bytes_of(at, length));
+        at += length;
+    }
+    return count > 0;
+}
+
+/* Who reaches nobody may be the one that was away while all others moved: whoever is at an address
+ * that it was started with says who and where it is, and learns that of this node. */
+static void dial(struct peer *p)
+{
+    struct node *n = p->node;
+    char address[sizeof p->address];
+    bool alone = true;
+    for (int i = 1; i <= n->node_max; i++)
+        if (n->peers[i] && (n->peers[i]->out_ready || n->peers[i]->in)) alone = false;
+    if (!alone || io_random(n->io) % 2 || !hint(n, address, sizeof address))
+        copy_text(address, sizeof address, bytes_str(p->address));
+    p->out = io_connect(n->io, address, &peer_out_handler, p);
+    if (!p->out) {
+        out_down(p);
+        return;
+    }
+    io_conn_set_user(p->out, p);
+    p->dial_at = n->now + 1000 * MS; /* a connect that hangs is given up (below) */
+    say_hello(n, p->out, p->id);
+}
+
+/* ---- the turn ---- */
+
+/* Compared as bytes, so it is zeroed first. */
+static void state_of(struct group *g, struct wire_state *s)
+{
+    memset(s, 0, sizeof *s);
+    s->group = g->id;
+    if (!g->px) return;
+    s->replica = g->replica;
+    s->chosen = group_durable_chosen(g);
+    s->flushed = group_flushed(g);
+    s->log_first = log_first(g->node->log, g->id);
+    s->leads = group_serves(g);
+    s->surely = s->leads && paxos_lease_end(g->px) > io_now(g->node->io);
+    s->doubted = g->doubt != GROUP_SURE || (!g->shard && paxos_is_voter(g->px));
+    if (!g->shard) return;
+    s->applied = g->shard->applied;
+    s->origin = g->shard->trail.origin;
+    s->sum = g->shard->trail.sum;
+    if (!shard_trail_at(g->shard, s->applied / SHARD_MARK_EVERY * SHARD_MARK_EVERY, &s->mark))
+        s->mark = 0;
+    s->keys = (uint64_t)g->shard->keys;
+    s->load = g->load_rate;
+}
+
+/* It was told nothing on its connection yet, and so is told all at once. */
+static bool is_fresh(const struct peer *p)
+{
+    return p->out_ready && p->told_at < p->up_since;
+}
+
+/* How far the groups here are. A row that says what the last one did is left out, but for a round
+ * in STATE_FULL, and in `all`, where some peer needs it. A group to which nothing happened is not
+ * even looked at. */
+static bool states_look(struct node *n, struct buf *all, struct buf *changed)
+{
+    bool full = n->state_round++ % STATE_FULL == 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        struct wire_state s;
+        if (!g->news && !full && !all) continue;
+        if (!g->px && !g->said.replica) continue;
+        s = g->said;
+        if (g->news) state_of(g, &s);
+        g->news = g->busy || g->hint_next; /* more to come, or on its way to the disk */
+        if (full || memcmp(&s, &g->said, sizeof s) != 0) wire_put_state(changed, &s);
+        if (all) wire_put_state(all, &s);
+        n->said_keys += s.keys - g->said.keys;
+        n->said_leads += (uint64_t)s.leads - g->said.leads;
+        g->said = s;
+    }
+    return full;
+}
+
+static void send_states(struct node *n)
+{
+    struct wire_report report;
+    struct buf all = {0}, changed = {0};
+    n->fleet->report(n, &report);
+    bool fresh = false;
+    for (int i = 1; i <= n->node_max; i++) fresh |= n->peers[i] && is_fresh(n->peers[i]);
+    bool full = states_look(n, fresh ? &all : NULL, &changed);
+    report.keys = n->said_keys;
+    report.leads = n->said_leads;
+    for (int i = 1; i <= n->node_max; i++) {
+        struct peer *p = n->peers[i];
+        struct buf *out = p ? peer_out(n, p->id) : NULL;
+        if (p && !out) p->told_at = 0; /* it misses this: next time it is told all */
+        if (!out) continue;
+        size_t begun = wire_begin(out, WIRE_STATE);
+        bool known = !is_fresh(p);
+        report.echo = p->beat_at;
+        report.full = full || !known;
+        wire_put_report(out, &report);
+        buf_append_bytes(out, known ? buf_bytes(&changed) : buf_bytes(&all));
+        wire_end(out, begun);
+        p->told_at = n->now;
+    }
+    buf_deinit(&all), buf_deinit(&changed);
+}
+
+static bool may_beat(const struct node *n)
+{
+    return log_write_age(n->log, n->now) < n->config.lease_ms * MS;
+}
+
+/* A peer says something every half second. One that is silent for longer is paused, or cut off: TCP
+ * would keep its connections for minutes, and what is cut now would stay in retransmission back-off
+ * long after the cut has healed. */
+static void hang_up(struct peer *p)
+{
+    in_hang_up(p);
+    io_conn_close(p->out, false);
+    out_down(p);
+}
+
+static void peer_free(struct peer *p);
+
+void peers_turn(struct node *n)
+{
+    bool beat = n->taking_part && n->now >= n->heartbeat_at && may_beat(n);
+    bool state = n->now >= n->state_at;
+    for (int i = 1; i <= n->node_max; i++) {
+        struct peer *p = n->peers[i];
+        if (p && p->removed) peer_free(p), p = NULL;
+        if (!p) continue;
+        if (p->out && !p->out_ready && n->now >= p->dial_at) {
+            io_conn_close(p->out, false);
+            out_down(p);
+        }
+        if (p->out_ready && n->now > p->heard_at + PEER_SILENCE) hang_up(p);
+        bool may = n->now >= p->dial_at && past_is_noted(n); /* a HELLO says what is on disk */
+        if (!p->out && p->address[0] && may && !ring_heir(n, p->id)) dial(p);
+        struct buf *out = beat ? peer_out(n, p->id) : NULL;
+        if (!out) continue;
+        struct lease_heartbeat hb = lease_send(&n->leases, p->id, io_now(n->io));
+        wire_put_heartbeat(out, &hb, log_synced(n->log));
+    }
+    if (state) send_states(n);
+    if (n->now >= n->heartbeat_at) n->heartbeat_at = n->now + n->config.heartbeat_ms * MS;
+    if (n->now >= n->state_at) n->state_at = n->now + 500 * MS;
+}
+
+/* A group at rest is concerned by these alone. Of nodes, not peers: one that was removed falls
+ * silent too. */
+bool peers_changed(struct node *n)
+{
+    bool changed = false;
+    for (uint16_t i = 1; i <= n->node_max; i++) {
+        const struct lease_peer *l = &n->leases.peer[i];
+        struct node_seen *seen = &n->seen[i],
+                         now = {.silent = lease_suspects(&n->leases, i, n->config.election_ms * MS,
+                                                         n->started_at, n->now),
+                                .connected = n->peers[i] && n->peers[i]->out_ready,
+                                .supports = l->supported_until > n->now,
+                                .mark = l->supported_mark};
+        changed |= now.silent != seen->silent || now.connected != seen->connected ||
+                   now.supports != seen->supports || now.mark != seen->mark;
+        *seen = now;
+    }
+    return changed;
+}
+
+/* ---- life ---- */
+
+static void peer_end(struct peer *p)
+{
+    p->node->peers[p->id] = NULL;
+    struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
+    for (size_t i = 0; i < sizeof of / sizeof *of; i++) buf_deinit(of[i]);
+    bulk_reset(&p->out_bulk), bulk_reset(&p->in_bulk);
+    mem_free(p);
+}
+
+static void peer_free(struct peer *p)
+{
+    in_hang_up(p);
+    if (p->out) io_conn_close(p->out, false);
+    request_peer_lost(p);
+    peer_end(p);
+}
+
+static struct peer *peer_new(struct node *n, uint16_t id)
+{
+    struct peer *p = mem_zalloc(sizeof *p);
+    p->node = n;
+    p->id = id;
+    list_init(&p->forwarded);
+    bulk_init(&p->out_bulk), bulk_init(&p->in_bulk);
+    n->peers[id] = p;
+    if (id > n->node_max) n->node_max = id;
+    return p;
+}
+
+/* A row of the map is new or has changed. Who was removed is let go of at the next turn: this may
+ * be called from inside one of its frames. */
+void peer_update(struct node *n, uint16_t id)
+{
+    const struct ring_node *row = &n->ring_node[id];
+    struct peer *p = n->peers[id];
+    if (id > n->node_max) n->node_max = id;
+    if (!n->identity.node) return; /* node_identified comes here again */
+    if (id == n->identity.node) {
+        if (row->disk != n->identity.disk) return;
+        if (row->state == RING_NODE_REMOVED)
+            node_fatal(n,
+                       "this node was removed from the cluster; its data directory is not needed "
+                       "any more");
+        else if (row->witness != n->identity.witness)
+            node_fatal(n, "the cluster takes this witness for a node that holds data: its other "
+                          "nodes know no witnesses, and must be of this version");
+        return;
+    }
+    if (row->state == RING_NODE_REMOVED) {
+        if (p) p->removed = true;
+        return;
+    }
+    if (!p) p = peer_new(n, id);
+    if (strcmp(p->mapped, row->peer) == 0) return; /* what it says itself is newer */
+    snprintf(p->mapped, sizeof p->mapped, "%s", row->peer);
+    if (!row->peer[0] || strcmp(p->address, row->peer) == 0) return;
+    snprintf(p->address, sizeof p->address, "%s", row->peer);
+    p->dial_at = 0;
+    if (p->out) {
+        io_conn_close(p->out, false);
+        out_down(p);
+    }
+}
+
+void peers_start(struct node *n)
+{
+    n->node_max = n->identity.node > n->node_max ? n->identity.node : n->node_max;
+    for (uint16_t i = 1; i <= n->identity.node_count; i++) {
+        if (i == n->identity.node || n->peers[i]) continue;
+        struct peer *p = peer_new(n, i);
+        snprintf(p->address, sizeof p->address, "%s", n->identity.address[i]);
+    }
+    for (uint16_t i = 1; i <= RING_NODES_MAX; i++)
+        if (n->ring_node[i].id) peer_update(n, i);
+}
+
+void peers_free(struct node *n)
+{
+    for (int i = 1; i <= NODE_NODES_MAX; i++) {
+        struct peer *p = n->peers[i];
+        if (!p) continue;
+        if (p->out) io_conn_close(p->out, false);
+        if (p->in) io_conn_close(p->in, false);
+        peer_end(p);
+    }
+}

@@ -1,0 +1,328 @@
+/* Client connections. Requests are taken off the input one after another; each gets an answer in a
+ * ring, in order, and answers leave in order as soon as what they saw is chosen. Replies of
+ * commands that were evaluated here wait in one buffer; others in their request.
+ *
+ * Many clients write a whole pipeline before they read the first reply, and some never read. Both
+ * are served alike: once CLIENT_REPLIES_MAX of replies wait for a client nothing more is done for
+ * it, but what it asks is read on and kept, CLIENT_ASKED_MAX bytes, until replies leave. Who is
+ * there, and takes no reply for CLIENT_STUCK, will never: its connection is closed. */
+#include "node/front/front.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+
+#include <stdio.h>
+
+#define ANSWER_DEADLINE    (10000 * MS)
+#define CLIENT_ASKED_MAX   (64u << 20)
+#define REQUEST_LARGE      (1u << 20) /* of one that is not here in full */
+#define CLIENT_STUCK       (10000 * MS)
+#define CLIENTS_LOOK_EVERY (1000 * MS)
+#define TURN_COMMANDS      4096 /* of all clients; then those that have more give way to others, */
+#define TURN_COMMANDS_EACH 64   /* each after so many */
+
+/* ---- answers ---- */
+
+static void held_drop(struct client *c)
+{
+    if (c->held_at == c->held.size) {
+        c->held_at = c->held.size = 0;
+        if (c->held.capacity > 64 * 1024) buf_deinit(&c->held);
+    } else if (c->held_at > 256 * 1024) {
+        buf_drop_front(&c->held, c->held_at);
+        c->held_at = 0;
+    }
+}
+
+static void request_finish(struct client *c, struct request *r, struct buf *out, bool silent)
+{
+    size_t size = r->reply.size, less = c->reply_expected - c->reply_expected / 8;
+    if (!silent) buf_append_bytes(out, buf_bytes(&r->reply));
+    c->reply_expected = size > less ? size : less;
+    ASSERT(c->async > 0 && c->async_bytes >= r->counted);
+    c->async--;
+    c->async_bytes -= r->counted;
+    client_reserve(r, 0);
+    request_free(r);
+}
+
+/* Moves the first answer to the connection, if it may leave. */
+static bool answer_send(struct client *c)
+{
+    struct answer *a = &c->answers[c->answer_head];
+    struct buf *out = io_conn_out(c->conn);
+    struct reply err = {out, c->version};
+    enum hold_state state;
+
+    if (a->request) {
+        if (a->request->state != REQUEST_DONE) return false;
+        usage_note(c, a, buf_bytes(&a->request->reply));
+        request_finish(c, a->request, out, a->silent);
+    } else {
+        state = group_hold_state(c->node, &a->hold);
+        if (state == HOLD_WAIT && c->node->now < a->began + ANSWER_DEADLINE) return false;
+        /* Nobody waits for ever, not even where the log cannot be written and nobody else can. */
+        if (state == HOLD_WAIT) state = a->hold.read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
+        usage_note(c, a, bytes_of(c->held.data + c->held_at, a->size));
+        if (state == HOLD_READY)
+            buf_append(out, c->held.data + c->held_at, a->size);
+        else if (!a->silent)
+            reply_error(&err, state == HOLD_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
+        if (state == HOLD_NOT_DONE) c->node->stats.not_done++;
+        if (state == HOLD_UNKNOWN) c->node->stats.unknown++;
+        c->held_at += a->size;
+    }
+    c->answer_head = (c->answer_head + 1) & (c->answer_capacity - 1);
+    c->answer_count--;
+    c->answer_seq++;
+    c->moved_at = c->node->now;
+    return true;
+}
+
+void client_release(struct client *c)
+{
+    bool had_enough = client_has_enough(c), sent = false;
+    while (c->answer_count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && answer_send(c))
+        sent = true;
+    if (sent && had_enough && c->barrier) request_nudge(c->barrier); /* it may have its turn */
+    held_drop(c);
+    if (c->answer_count == 0 || block_waits(client_first_request(c))) list_remove(&c->waiting);
+    if (c->closing && c->answer_count == 0) {
+        struct io_conn *conn = c->conn;
+        client_end(c);
+        io_conn_close(conn, true);
+        return;
+    }
+    client_pause(c);
+}
+
+struct client *client_by_id(struct node *n, uint64_t id)
+{
+    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
+        struct client *c = LIST_OF(l, struct client, link);
+        if (c->id == id) return c;
+    }
+    return NULL;
+}
+
+/* ---- the connection ---- */
+
+static void client_opened(void *ctx, struct io_conn *conn)
+{
+    struct node *n = ctx;
+    node_begin(n);
+    if (n->client_count >= n->config.clients_max) {
+        n->stats.rejected++;
+        buf_append_bytes(io_conn_out(conn), BYTES("-ERR max number of clients reached\r\n"));
+        io_conn_close(conn, true);
+        return;
+    }
+    struct client *c = mem_zalloc(sizeof *c);
+    c->node = n;
+    c->conn = conn;
+    c->id = ++n->client_id;
+    c->version = 2;
+    c->created_at = c->active_at = n->now;
+    c->created_ms = n->wall_ms;
+    list_push(&n->clients, &c->link);
+    list_init(&c->waiting);
+    n->client_count++;
+    n->stats.connections++;
+    io_conn_set_user(conn, c);
+    io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
+    io_conn_set_keep(conn, CLIENT_ASKED_MAX);
+}
+
+void client_end(struct client *c)
+{
+    struct node *n = c->node;
+    request_client_gone(n, c);
+    n->held_back -= c->held_back;
+    session_free(c);
+    script_client_gone(c);
+    restore_client_gone(c);
+    list_remove(&c->link);
+    list_remove(&c->waiting);
+    n->client_count--;
+    io_conn_set_user(c->conn, NULL);
+    resp_args_deinit(&c->args);
+    buf_deinit(&c->held);
+    buf_deinit(&c->said);
+    multi_free(c);
+    mem_free(c->answers);
+    mem_free(c->written);
+    mem_free(c->seen);
+    mem_free(c);
+}
+
+static void last_error(struct client *c, const char *kind, const char *text)
+{
+    c->last_command = NULL;
+    size_t before = c->held.size;
+    reply_errorf(&(struct reply){&c->held, c->version}, "%s%s", kind, text);
+    c->reply_mode = CLIENT_REPLY_ON;
+    client_answer(c, HOLD_NONE, before);
+    c->closing = true;
+}
+
+/* What it has asked comes again in the next turn. */
+static void give_way(struct client *c)
+{
+    io_conn_pause(c->conn, true);
+    io_conn_pause(c->conn, false);
+}
+
+/* ---- CLIENT PAUSE ---- */
+
+static void go_on(struct client *c)
+{
+    if (!c->held_back) return;
+    c->stalled = c->held_back = false;
+    c->node->held_back--;
+    client_pause(c);
+}
+
+static void clients_go_on(struct node *n)
+{
+    if (!n->held_back || n->now < n->hold_until) return;
+    for (struct list *l = n->clients.next, *next; l != &n->clients; l = next) {
+        next = l->next;
+        go_on(LIST_OF(l, struct client, link));
+    }
+}
+
+static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
+{
+    struct node *n = ctx;
+    struct client *c = conn->user;
+    size_t done = 0;
+    uint32_t commands = 0;
+
+    node_begin(n);
+    io_doing(n->io, "taking requests", UINT32_MAX);
+    if (!c) return in.size; /* rejected, on its way out */
+    c->active_at = n->now;
+    while (done < in.size && !client_must_pause(c) && !n->dead) {
+        if (n->turn_commands >= TURN_COMMANDS && commands >= TURN_COMMANDS_EACH) {
+            give_way(c);
+            break;
+        }
+        int64_t size = resp_parse(&c->args, bytes_of(in.data + done, in.size - done));
+        bool large = size == 0 && in.size - done > REQUEST_LARGE;
+        if (size < 0 || (large && !budget_left(n))) {
+            last_error(c, size < 0 ? "ERR " : "", size < 0 ? c->args.error : TEXT_MEMORY);
+            done = in.size;
+            break;
+        }
+        if (size == 0) break;
+        if (!c->args.count || dispatch_command(c)) done += (size_t)size;
+        resp_reset(&c->args);
+        commands++;
+        n->turn_commands++;
+    }
+    c->in_bytes += done;
+    n->stats.net_in += done;
+    if (c->closing &&
+        c->answer_count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
+        client_end(c);
+        io_conn_close(conn, true);
+        return in.size;
+    }
+    client_pause(c);
+    return done;
+}
+
+static void client_drained(void *ctx, struct io_conn *conn)
+{
+    struct client *c = conn->user;
+    node_begin(ctx);
+    if (!c) return;
+    if (c->barrier) request_nudge(c->barrier); /* it may have waited for this */
+    client_release(c);
+}
+
+/* Whoever has said all that it will, and waits for a key, is mostly gone. */
+static void client_ended(void *ctx, struct io_conn *conn)
+{
+    struct client *c = conn->user;
+    node_begin(ctx);
+    if (c) (void)block_end(c, NULL);
+}
+
+static void client_closed(void *ctx, struct io_conn *conn, int error)
+{
+    (void)error;
+    node_begin(ctx);
+    if (conn->user) client_end(conn->user);
+}
+
+/* Whoever writes on, and takes nothing of what waits for it? */
+static bool is_stuck(struct client *c)
+{
+    size_t unread = io_conn_backlog(c->conn);
+    bool full = c->paused && unread && !io_conn_keeps(c->conn);
+    if (full && unread == c->unread) return c->node->now - c->moved_at > CLIENT_STUCK;
+    c->unread = unread;
+    c->moved_at = c->node->now;
+    return false;
+}
+
+static void close_stuck(struct client *c)
+{
+    struct node *n = c->node;
+    struct io_conn *conn = c->conn;
+    node_log(n,
+             "client %llu at %s is closed: it has sent %zu MiB of requests behind replies that it "
+             "does not read",
+             (unsigned long long)c->id, conn->peer, conn->kept >> 20);
+    reply_error(&(struct reply){io_conn_out(conn), c->version},
+                "ERR closed: too many requests were sent before any reply was read");
+    n->stats.stuck++;
+    client_end(c);
+    io_conn_close(conn, true);
+}
+
+/* CONFIG SET timeout: it asks for nothing, and waits for nothing. */
+static bool is_idle(const struct client *c)
+{
+    uint64_t most = c->node->idle_ns;
+    return most && !c->answer_count && !c->session && !c->stalled &&
+           c->node->now - c->active_at > most;
+}
+
+static void close_idle(struct client *c)
+{
+    struct io_conn *conn = c->conn;
+    client_end(c);
+    io_conn_close(conn, true);
+}
+
+/* Thousands may wait for a key; of them only the end is of interest. */
+static bool is_turn_of(const struct client *c)
+{
+    return (c->node->now / CLIENTS_LOOK_EVERY + c->id) % 16 == 0;
+}
+
+void clients_slow(struct node *n)
+{
+    struct list *next;
+    clients_go_on(n);
+    if (n->now < n->clients_at) return;
+    n->clients_at = n->now + CLIENTS_LOOK_EVERY;
+    for (struct list *l = n->clients.next; l != &n->clients; l = next) {
+        next = l->next;
+        struct client *c = LIST_OF(l, struct client, link);
+        if (is_stuck(c))
+            close_stuck(c);
+        else if (is_idle(c))
+            close_idle(c);
+        else if (c->paused && (!block_waits(c->barrier) || is_turn_of(c)))
+            io_conn_pause(c->conn, true); /* there may be room to read on */
+    }
+}
+
+const struct io_handler client_handler = {.opened = client_opened,
+                                          .data = client_data,
+                                          .drained = client_drained,
+                                          .closed = client_closed,
+                                          .ended = client_ended};

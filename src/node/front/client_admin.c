@@ -1,0 +1,300 @@
+/* CLIENT: what a connection says of itself, and what others may do to it. */
+#include "node/front/local.h"
+#include "node/front/front.h"
+
+static void client_line(struct client *c, struct buf *out)
+{
+    struct node *n = c->node;
+    char command[COMMAND_NAME_MAX] = "NULL";
+    if (c->last_command) command_full_name(c->last_command, command);
+    buf_printf(out,
+               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=0 sub=0 "
+               "psub=0 ssub=0 multi=%lld qbuf=0 qbuf-free=0 ",
+               (unsigned long long)c->id, c->conn->peer, n->listen, (unsigned long long)c->id,
+               c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
+               (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
+               c->barrier && c->barrier->blocked ? "b"
+               : multi_count(c) >= 0             ? "x"
+               : c->readonly                     ? "r"
+                                                 : "N",
+               (long long)multi_count(c));
+    buf_printf(out,
+               "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
+               "cmd=%s user=default redir=-1 resp=%u lib-name=%s lib-ver=%s\n",
+               c->conn->out.size, c->held.capacity, sizeof *c + c->held.capacity, command,
+               c->version, c->lib_name, c->lib_version);
+}
+
+static void local_client_id(struct local *l)
+{
+    reply_i64(l->out, (int64_t)l->c->id);
+}
+
+static void local_client_getname(struct local *l)
+{
+    if (l->c->name[0])
+        reply_bulk_str(l->out, l->c->name);
+    else
+        reply_nil(l->out);
+}
+
+static void local_client_setname(struct local *l)
+{
+    struct bytes name = l->a->v[2];
+    if (name.size >= sizeof l->c->name) {
+        reply_errorf(l->out, "ERR client names are at most %zu bytes long", sizeof l->c->name - 1);
+    } else if (!word_is_plain(name)) {
+        reply_error(l->out,
+                    "ERR Client names cannot contain spaces, newlines or special characters.");
+    } else {
+        copy_word(l->c->name, sizeof l->c->name, name);
+        reply_ok(l->out);
+    }
+}
+
+/* CLIENT PAUSE ms [WRITE|ALL]: of this node's clients. */
+static void local_client_pause(struct local *l)
+{
+    struct node *n = l->n;
+    int64_t ms;
+    bool writes = arg_is(l, 3, "write");
+    if (!bytes_to_i64(l->a->v[2], &ms)) {
+        reply_error(l->out, "ERR timeout is not an integer or out of range");
+    } else if (ms < 0 || ms > INT64_MAX / (int64_t)MS / 2) {
+        reply_error(l->out, "ERR timeout is negative or out of range");
+    } else if (l->a->count > 4 || (l->a->count == 4 && !writes && !arg_is(l, 3, "all"))) {
+        reply_error(l->out, ERR_SYNTAX);
+    } else {
+        uint64_t until = n->now + (uint64_t)ms * MS;
+        bool on = n->now < n->hold_until;
+        n->holds_all = !writes || (on && n->holds_all);
+        if (!on || until > n->hold_until) n->hold_until = until;
+        reply_ok(l->out);
+    }
+}
+
+/* CLIENT UNBLOCK id [TIMEOUT|ERROR] */
+static void local_client_unblock(struct local *l)
+{
+    int64_t id;
+    bool error = arg_is(l, 3, "error");
+    if (!bytes_to_i64(l->a->v[2], &id)) {
+        reply_error(l->out, ERR_NOT_INTEGER);
+    } else if (l->a->count > 4 || (l->a->count == 4 && !error && !arg_is(l, 3, "timeout"))) {
+        reply_error(l->out, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+    } else {
+        struct client *c = client_by_id(l->n, (uint64_t)id);
+        const char *text = error ? "UNBLOCKED client unblocked via CLIENT UNBLOCK" : NULL;
+        reply_i64(l->out, c && block_end(c, text));
+    }
+}
+
+static void local_client_unpause(struct local *l)
+{
+    l->n->hold_until = 0;
+    reply_ok(l->out);
+}
+
+static void local_client_setinfo(struct local *l)
+{
+    struct bytes value = l->a->v[3];
+    bool name = arg_is(l, 2, "lib-name"), version = arg_is(l, 2, "lib-ver");
+    if (!name && !version) {
+        reply_errorf(l->out, "ERR Unrecognized option '%.*s'",
+                     (int)(l->a->v[2].size < 64 ? l->a->v[2].size : 64),
+                     (const char *)l->a->v[2].data);
+    } else if (!word_is_plain(value) ||
+               value.size >= (name ? sizeof l->c->lib_name : sizeof l->c->lib_version)) {
+        reply_errorf(l->out, "ERR %s cannot contain spaces, newlines or special characters.",
+                     name ? "lib-name" : "lib-ver");
+    } else {
+        if (name)
+            copy_word(l->c->lib_name, sizeof l->c->lib_name, value);
+        else
+            copy_word(l->c->lib_version, sizeof l->c->lib_version, value);
+        reply_ok(l->out);
+    }
+}
+
+static void local_client_info(struct local *l)
+{
+    struct buf text = {0};
+    client_line(l->c, &text);
+    reply_verbatim(l->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static int shown(struct bytes word)
+{
+    return (int)(word.size < 64 ? word.size : 64);
+}
+
+/* TYPE: all clients here are normal ones. False: answered. */
+static bool type_parse(struct local *l, struct bytes word, bool *nobody)
+{
+    static const char *const types[] = {"normal", "master", "replica", "slave", "pubsub"};
+    for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
+        if (!bytes_equal_nocase(word, types[i])) continue;
+        *nobody |= i > 0;
+        return true;
+    }
+    reply_errorf(l->out, "ERR Unknown client type '%.*s'", shown(word), (const char *)word.data);
+    return false;
+}
+
+static bool list_ids(struct local *l, struct buf *text)
+{
+    for (uint32_t i = 3; i < l->a->count; i++) {
+        int64_t id;
+        if (!bytes_to_i64(l->a->v[i], &id) || id < 1) {
+            reply_error(l->out, "ERR Invalid client ID");
+            return false;
+        }
+        struct client *c = client_by_id(l->n, (uint64_t)id);
+        if (c) client_line(c, text);
+    }
+    return true;
+}
+
+/* CLIENT LIST [TYPE type] [ID id ...]: one of them */
+static void local_client_list(struct local *l)
+{
+    struct buf text = {0};
+    bool nobody = false, all = l->a->count == 2, typed = l->a->count == 4 && arg_is(l, 2, "type");
+    if (l->a->count > 3 && arg_is(l, 2, "id")) {
+        if (list_ids(l, &text)) reply_verbatim(l->out, buf_bytes(&text));
+    } else if (!all && !typed) {
+        reply_error(l->out, ERR_SYNTAX);
+    } else if (all || type_parse(l, l->a->v[3], &nobody)) {
+        const struct list *clients = &l->n->clients;
+        for (struct list *at = clients->next; !nobody && at != clients; at = at->next)
+            client_line(LIST_OF(at, struct client, link), &text);
+        reply_verbatim(l->out, buf_bytes(&text));
+    }
+    buf_deinit(&text);
+}
+
+struct kill {                 /* whom: all that is said is true of them */
+    int64_t id;               /* 0: any */
+    struct bytes addr, laddr; /* data NULL: any */
+    bool nobody, skip_me;
+};
+
+/* False: answered. */
+static bool kill_option(struct local *l, uint32_t i, struct kill *k)
+{
+    struct bytes value = l->a->v[i + 1];
+    if (arg_is(l, i, "id")) {
+        if (bytes_to_i64(value, &k->id) && k->id > 0) return true;
+        reply_error(l->out, "ERR client-id should be greater than 0");
+    } else if (arg_is(l, i, "type")) {
+        return type_parse(l, value, &k->nobody);
+    } else if (arg_is(l, i, "user")) {
+        if (bytes_equal(value, BYTES("default"))) return true;
+        reply_errorf(l->out, "ERR No such user '%.*s'", shown(value), (const char *)value.data);
+    } else if (arg_is(l, i, "skipme") && (arg_is(l, i + 1, "yes") || arg_is(l, i + 1, "no"))) {
+        k->skip_me = arg_is(l, i + 1, "yes");
+        return true;
+    } else if (arg_is(l, i, "addr")) {
+        k->addr = value;
+        return true;
+    } else if (arg_is(l, i, "laddr")) {
+        k->laddr = value;
+        return true;
+    } else {
+        reply_error(l->out, ERR_SYNTAX);
+    }
+    return false;
+}
+
+static bool kill_parse(struct local *l, struct kill *k)
+{
+    *k = (struct kill){.skip_me = l->a->count > 3};
+    if (l->a->count == 3) k->addr = l->a->v[2]; /* the old form */
+    if (l->a->count > 3 && l->a->count % 2) {
+        reply_error(l->out, ERR_SYNTAX);
+        return false;
+    }
+    for (uint32_t i = 2; l->a->count > 3 && i < l->a->count; i += 2)
+        if (!kill_option(l, i, k)) return false;
+    return true;
+}
+
+static bool kill_matches(const struct local *l, const struct kill *k, const struct client *c)
+{
+    if (k->nobody || (k->skip_me && c == l->c) || (k->id && c->id != (uint64_t)k->id)) return false;
+    return (!k->addr.data || bytes_equal(k->addr, bytes_str(c->conn->peer))) &&
+           (!k->laddr.data || bytes_equal(k->laddr, bytes_str(l->n->listen)));
+}
+
+static void local_client_kill(struct local *l)
+{
+    struct kill k;
+    int64_t killed = 0;
+    struct list *next;
+    if (!kill_parse(l, &k)) return;
+    for (struct list *at = l->n->clients.next; at != &l->n->clients; at = next) {
+        next = at->next;
+        struct client *c = LIST_OF(at, struct client, link);
+        if (!kill_matches(l, &k, c)) continue;
+        killed++;
+        if (c == l->c) {
+            c->closing = true;
+            continue;
+        }
+        struct io_conn *conn = c->conn;
+        client_end(c);
+        io_conn_close(conn, false);
+    }
+    if (l->a->count > 3)
+        reply_i64(l->out, killed);
+    else if (killed)
+        reply_ok(l->out);
+    else
+        reply_error(l->out, "ERR No such client");
+}
+
+static void on_off(struct local *l, bool *flag)
+{
+    if (!arg_is(l, 2, "on") && !arg_is(l, 2, "off")) {
+        reply_error(l->out, ERR_SYNTAX);
+        return;
+    }
+    *flag = arg_is(l, 2, "on");
+    reply_ok(l->out);
+}
+
+static void local_client_no_evict(struct local *l)
+{
+    on_off(l, &l->c->no_evict);
+}
+
+static void local_client_no_touch(struct local *l)
+{
+    on_off(l, &l->c->no_touch);
+}
+
+static void local_client_reply(struct local *l)
+{
+    struct client *c = l->c;
+    if (arg_is(l, 2, "on")) {
+        c->reply_mode = CLIENT_REPLY_ON;
+        reply_ok(l->out);
+    } else if (arg_is(l, 2, "off")) {
+        c->reply_mode = CLIENT_REPLY_OFF;
+    } else if (arg_is(l, 2, "skip")) {
+        if (c->reply_mode == CLIENT_REPLY_ON) c->reply_mode = CLIENT_REPLY_SKIP_NEXT;
+    } else {
+        reply_error(l->out, ERR_SYNTAX);
+    }
+}
+
+const struct local_row client_locals[] = {
+    {"client|getname", local_client_getname},   {"client|id", local_client_id},
+    {"client|info", local_client_info},         {"client|kill", local_client_kill},
+    {"client|list", local_client_list},         {"client|no-evict", local_client_no_evict},
+    {"client|no-touch", local_client_no_touch}, {"client|pause", local_client_pause},
+    {"client|reply", local_client_reply},       {"client|setinfo", local_client_setinfo},
+    {"client|setname", local_client_setname},   {"client|unblock", local_client_unblock},
+    {"client|unpause", local_client_unpause},   {0},
+};

@@ -1,0 +1,127 @@
+/* What a client asks: the command is found, passes the gate (redis/gate.h), and is queued, answered
+ * by the node itself (local.c), or sent to its groups (send.c). */
+#include "node/front/front.h"
+#include "base/assert.h"
+
+/* A transaction's command whose keys are led elsewhere, where clients are to be told so. */
+static bool queue_moved(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct node *n = c->node;
+    uint16_t slot;
+    struct group *g = n->config.redirect ? route_keys(n, cmd, a, &slot) : NULL;
+    if (!g || group_serves(g) || !dispatch_moved(c, g, slot)) return false;
+    multi_break(c);
+    return true;
+}
+
+/* Most clients ask the same thing again and again. */
+static const struct command *find_command(const struct command *last, const struct cmd_args *a)
+{
+    bool plain = last && !last->parent && !(last->flags & CMD_CONTAINER);
+    return plain && bytes_equal_nocase(a->v[0], last->name) ? last : command_find(a, NULL);
+}
+
+static bool is_admitted(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                        struct reply *out)
+{
+    struct node *n = c->node;
+    struct gate gate = {.unjoined = !n->group_count};
+    if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
+    if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
+    if (!gate_admits(&gate, cmd, a, out)) return false;
+    if (cmd->flags & (CMD_LOCAL | CMD_SYSTEM) || budget_left(n)) return true;
+    n->stats.refused_memory++;
+    reply_error(out, TEXT_MEMORY);
+    return false;
+}
+
+/* CLIENT PAUSE. True: the client is stalled until that is over. */
+static bool is_held_back(struct client *c, const struct command *cmd)
+{
+    struct node *n = c->node;
+    bool exec = cmd->kind == CMD_IS_EXEC;
+    if (n->now >= n->hold_until || cmd->flags & CMD_NOPAUSE) return false;
+    if (multi_count(c) >= 0 && !exec) return false; /* it is only queued */
+    if (!n->holds_all && !((exec ? multi_flags(c) : cmd->flags) & CMD_WRITE)) return false;
+    c->stalled = c->held_back = true;
+    n->held_back++;
+    return true;
+}
+
+/* Its reply is in `out`, or it has added an answer that waits. */
+static void carry_out(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                      bool queues, struct reply *out)
+{
+    c->last_command = cmd;
+    if (queues) {
+        if (!queue_moved(c, cmd, a)) multi_queue(c, cmd, a, out);
+    } else if (cmd->flags & CMD_LOCAL) {
+        io_doing(c->node->io, cmd->name, UINT32_MAX);
+        local_command(c, cmd, a, out);
+    } else if (c->session) {
+        session_command(c, cmd, a, out);
+    } else if (cmd->spread != CMD_SPREAD_NONE) {
+        request_spread(c, cmd, a);
+    } else {
+        dispatch_keyed(c, cmd, a, false, out);
+    }
+}
+
+bool dispatch_command(struct client *c)
+{
+    struct cmd_args a = {c->args.v, c->args.count}, rest;
+    struct reply out = {&c->held, c->version};
+    size_t before = c->held.size;
+    uint32_t answers = c->answer_count;
+    const struct command *cmd = find_command(c->last_command, &a),
+                         *inner = gate_inner(cmd, &a, &rest);
+    bool exec = inner && inner->kind == CMD_IS_EXEC;
+    enum script_resolved how = SCRIPT_ANSWERED;
+
+    c->last_command = NULL;
+    if (!(exec && multi_ends_badly(c, &rest, &out)) && is_admitted(c, cmd, &a, &out))
+        how = is_held_back(c, inner) ? SCRIPT_STALL : script_resolve(c, inner, &rest, &out);
+    if (how == SCRIPT_STALL) return false;
+    c->node->stats.commands++;
+    c->commands++;
+    if (how == SCRIPT_GO) {
+        if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL); /* EVAL by now */
+        carry_out(c, cmd, &a,
+                  c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);
+    } else {
+        script_settled(c);
+        multi_break(c);
+    }
+    if (c->answer_count == answers) client_answer(c, HOLD_NONE, before);
+    return true;
+}
+
+/* ---- commands with a life of their own ---- */
+
+void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                   uint64_t ns)
+{
+    struct request *r = client_request(c);
+    request_take(r, cmd, a, c->version);
+    r->group = UINT32_MAX;
+    r->state = REQUEST_RUNNING;
+    r->sleeping = true;
+    r->deadline = c->node->now + ns;
+    c->barrier = r;
+}
+
+void request_trace(struct client *c, const struct cmd_args *a, struct reply *out)
+{
+    struct cmd_args inner = {a->v + 1, a->count - 1};
+    const struct command *cmd = command_find(&inner, NULL);
+    if (cmd->kind == CMD_IS_EXEC)
+        multi_end_exec(c, true, (struct bytes){0}, out);
+    else
+        dispatch_keyed(c, cmd, &inner, true, out);
+}
+
+bool front_keeps(struct request *r)
+{
+    if (r->watching) multi_watched(r);
+    return block_begins(r);
+}

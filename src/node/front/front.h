@@ -1,0 +1,137 @@
+/* front: what clients see. Connections (client.c); a command is found and admitted (dispatch.c),
+ * then queued (multi.c), answered by the node itself (local.h) or sent to its groups (send.c);
+ * clients that wait for keys (block.c).
+ *
+ * Nobody uses it but the turn. A new command on keys needs nothing here: it is a function and a row
+ * in its type's file in src/redis.
+ *
+ * It promises: one reply for each request, in their order; bounded memory whatever a client does.
+ */
+#ifndef SYNOD_NODE_FRONT_FRONT_H
+#define SYNOD_NODE_FRONT_FRONT_H
+
+#include "node/coord/coord.h"
+#include "node/fleet/fleet.h"
+#include "node/work/job.h"
+
+enum script_resolved {
+    SCRIPT_GO,
+    SCRIPT_STALL,   /* the client is stalled: the command stays unread, and comes again */
+    SCRIPT_ANSWERED /* an error */
+};
+
+/* ---- block.c ---- */
+/* Ends it as if its time were over, or with this error. False: it does not wait. */
+bool block_end(struct client *c, const char *error);
+uint64_t blocks_turn(struct node *n); /* -> when to be called again */
+/* It may wait, and does before it is done. False: it does not wait, or has an error to tell. */
+bool block_first(struct client *c, const struct command *cmd, const struct cmd_args *a);
+/* Its command has this answer, but waits for another one: true. */
+bool block_begins(struct request *r);
+void block_free(struct request *r);
+bool block_waits(const struct request *r);
+
+/* ---- client.c ---- */
+extern const struct io_handler client_handler;
+void client_end(struct client *c);
+void clients_slow(struct node *n);     /* closes those that will never read */
+void client_release(struct client *c); /* sends what may leave */
+struct client *client_by_id(struct node *n, uint64_t id);
+
+/* ---- dispatch.c ---- */
+/* c->args is a whole command. False: the client is stalled, and it comes again. */
+bool dispatch_command(struct client *c);
+void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                   uint64_t ns);
+void request_trace(struct client *c, const struct cmd_args *a, struct reply *out);
+/* As struct call_hooks has it. */
+bool front_keeps(struct request *r);
+
+/* ---- info.c ---- */
+void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
+uint64_t info_memory_bytes(struct node *n); /* resident; 0: not known */
+
+/* ---- job_command.c ---- */
+void job_calls_slow(struct node *n);
+void job_calls_free(struct node *n);
+
+/* ---- local.c ---- */
+/* Commands answered by the node itself: in `out`, or by a request that it adds. */
+void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                   struct reply *out);
+void locals_init(struct node *n);
+
+/* ---- multi.c ---- */
+void multi_free(struct client *c);
+int64_t multi_count(const struct client *c); /* commands queued; -1: not in a transaction */
+void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                 struct reply *out);
+void multi_break(struct client *c); /* a command was refused: if in a transaction, it is too */
+/* EXEC with arguments: true, and answered as Redis does. */
+bool multi_ends_badly(struct client *c, const struct cmd_args *a, struct reply *out);
+void multi_begin(struct client *c, struct reply *out);
+/* traced: TRACE's. token: empty, or IDEMPOTENT's. */
+void multi_end_exec(struct client *c, bool traced, struct bytes token, struct reply *out);
+void multi_discard(struct client *c, struct reply *out);
+void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out);
+void multi_unwatch(struct client *c, struct reply *out);
+void multi_watched(struct request *r);        /* a WATCH has its reply */
+uint32_t multi_flags(const struct client *c); /* of the commands between MULTI and EXEC */
+
+/* ---- once.c ---- */
+void once_ask(struct client *c, const struct cmd_args *a, struct reply *out);
+
+/* ---- restore.c ---- */
+/* Puts the commands that make its value in the place of RESTORE's payload. */
+enum script_resolved restore_resolve(struct client *c, struct bytes *payload);
+void restore_client_gone(struct client *c);
+void undumps_free(struct node *n);
+
+/* ---- script.c ---- */
+void script_init(struct node *n);
+void script_deinit(struct node *n);
+/* Puts a script's or a library's code into the command, if it names any. */
+enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a,
+                                    struct reply *out);
+/* Its command does not come again: what was fetched for it is for no other. */
+void script_settled(struct client *c);
+void script_client_gone(struct client *c);
+
+/* ---- send.c ---- */
+/* Evaluates it, forwards it, or makes a request of it. */
+void dispatch_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    struct group *g, int32_t slot);
+/* Does a client's command anew, which is neither waited for nor under way. */
+void dispatch_again(struct request *r);
+/* As dispatch_group, with its path: the reply is an array of lines and the command's own. */
+void dispatch_traced(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                     struct group *g, int32_t slot);
+/* One of these for its keys' group; or answers the error, or begins a transaction over groups. */
+void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                    bool traced, struct reply *out);
+/* False: the node forwards, or knows no leader. */
+bool dispatch_moved(struct client *c, struct group *g, uint16_t slot);
+
+/* ---- settings.c ---- */
+void settings_deinit(struct node *n);
+
+/* ---- snapshot.c ---- */
+void snapshots_free(struct node *n);
+
+/* ---- status.c ---- */
+void status_report(struct node *n, struct wire_report *r); /* without what the groups add up to */
+void status_json(struct node *n, struct buf *out);
+void status_digest(struct node *n, uint32_t group, struct buf *out);
+
+/* ---- usage.c ---- */
+void usage_note(struct client *c, const struct answer *a, struct bytes reply); /* it leaves */
+void usage_clear(struct node *n);
+void usage_deinit(struct node *n);
+void usage_put_commands(struct node *n, struct buf *out);
+void usage_put_latencies(struct node *n, struct buf *out);
+void usage_put_errors(struct node *n, struct buf *out);
+void usage_histograms(struct node *n, const struct cmd_args *a, struct reply *out);
+uint64_t usage_slow_entries(const struct node *n);
+void usage_slow(struct node *n, int64_t want, struct reply *out); /* want -1: all */
+
+#endif

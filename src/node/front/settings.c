@@ -1,0 +1,370 @@
+/* CONFIG: what can be seen and changed of a running node. */
+#include "node/front/local.h"
+#include "base/mem.h"
+
+struct setting {
+    const char *name;
+    void (*get)(struct node *n, struct buf *out);
+    bool (*set)(struct node *n, struct bytes value);
+};
+
+static void get_empty(struct node *n, struct buf *out)
+{
+    (void)n, (void)out;
+}
+
+static void get_no(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("no"));
+}
+
+static void get_yes(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("yes"));
+}
+
+static void get_always(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("always"));
+}
+
+static void get_databases(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("1"));
+}
+
+static void get_maxmemory(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("0"));
+}
+
+static void get_policy(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("noeviction"));
+}
+
+static void get_cluster(struct node *n, struct buf *out)
+{
+    buf_append_bytes(out, bytes_str(ring_is_cluster(n) ? "yes" : "no"));
+}
+
+static void get_port(struct node *n, struct buf *out)
+{
+    const char *colon = strrchr(n->listen, ':');
+    buf_append_bytes(out, bytes_str(colon ? colon + 1 : "0"));
+}
+
+static void get_clients(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%u", n->config.clients_max);
+}
+
+static bool set_clients(struct node *n, struct bytes value)
+{
+    int64_t v;
+    if (!bytes_to_i64(value, &v) || v < 1 || v > n->config.clients_limit) return false;
+    n->config.clients_max = (uint32_t)v;
+    return true;
+}
+
+static void get_slow(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%lld", (long long)n->slow_micros);
+}
+
+static bool set_slow(struct node *n, struct bytes value)
+{
+    return bytes_to_i64(value, &n->slow_micros);
+}
+
+static void get_slow_max(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->slow_max);
+}
+
+static bool set_slow_max(struct node *n, struct bytes value)
+{
+    int64_t max;
+    if (!bytes_to_i64(value, &max) || max < 0) return false;
+    n->slow_max = max < SLOW_ENTRIES ? (uint64_t)max : SLOW_ENTRIES;
+    if (n->slow_count > n->slow_max) n->slow_count = n->slow_max ? n->slow_count : 0;
+    return true;
+}
+
+static void get_idle(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)(n->idle_ns / (1000 * MS)));
+}
+
+static bool set_idle(struct node *n, struct bytes value)
+{
+    int64_t seconds;
+    if (!bytes_to_i64(value, &seconds) || seconds < 0 || seconds > 1000000000) return false;
+    n->idle_ns = (uint64_t)seconds * 1000 * MS;
+    return true;
+}
+
+static void get_begin_max(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%lld", (long long)n->begin_ms_max);
+}
+
+static bool set_begin_max(struct node *n, struct bytes value)
+{
+    int64_t ms;
+    if (!bytes_to_i64(value, &ms) || ms < 1 || ms > SESSION_MS_MAX) return false;
+    n->begin_ms_max = ms;
+    return true;
+}
+
+static void get_budget(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->config.budget_bytes);
+}
+
+static bool set_budget(struct node *n, struct bytes value)
+{
+    int64_t bytes;
+    if (!bytes_to_i64(value, &bytes) || (bytes && bytes < (int64_t)BUDGET_MIN)) return false;
+    budget_set(n, (uint64_t)bytes);
+    return true;
+}
+
+static void get_snapshot_rate(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->config.snapshot_rate);
+}
+
+static bool set_snapshot_rate(struct node *n, struct bytes value)
+{
+    int64_t rate;
+    if (!bytes_to_i64(value, &rate) || rate < 0) return false;
+    node_limit_snapshots(n, (uint64_t)rate);
+    return true;
+}
+
+static void get_read_mode(struct node *n, struct buf *out)
+{
+    buf_append_bytes(out, bytes_str(n->config.read_mode == NODE_READ_QUORUM ? "quorum" : "lease"));
+}
+
+static bool set_read_mode(struct node *n, struct bytes value)
+{
+    bool quorum = bytes_equal_nocase(value, "quorum");
+    if (!quorum && !bytes_equal_nocase(value, "lease")) return false;
+    n->config.read_mode = quorum ? NODE_READ_QUORUM : NODE_READ_LEASE;
+    return true;
+}
+
+static void get_script_time(struct node *n, struct buf *out)
+{
+    uint64_t ns = script_engine_limits(n->scripts.engine)->time_ns;
+    buf_printf(out, "%llu", (unsigned long long)(ns / MS));
+}
+
+/* More than 250 or so may cost the node its leaderships (node.h, election_ms). */
+static bool set_script_time(struct node *n, struct bytes value)
+{
+    int64_t ms;
+    if (!bytes_to_i64(value, &ms) || ms < 1 || ms > 5000) return false;
+    struct script_limits *l = script_engine_limits(n->scripts.engine);
+    l->time_ns = (uint64_t)ms * MS;
+    l->steps = SCRIPT_STEPS / (SCRIPT_TIME_NS / MS) * (uint64_t)ms;
+    return true;
+}
+
+static void get_bulk(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_printf(out, "%u", RESP_BULK_MAX);
+}
+
+static const struct setting settings[] = {
+    {"appendfsync", get_always, NULL},
+    {"appendonly", get_yes, NULL},
+    {"begin-timeout-max", get_begin_max, set_begin_max},
+    {"busy-reply-threshold", get_script_time, set_script_time},
+    {"cluster-enabled", get_cluster, NULL},
+    {"databases", get_databases, NULL},
+    {"lua-time-limit", get_script_time, set_script_time},
+    {"maxclients", get_clients, set_clients},
+    {"maxmemory", get_maxmemory, NULL},
+    {"maxmemory-policy", get_policy, NULL},
+    {"node-memory", get_budget, set_budget},
+    {"port", get_port, NULL},
+    {"proto-max-bulk-len", get_bulk, NULL},
+    {"read-mode", get_read_mode, set_read_mode},
+    {"requirepass", get_empty, NULL},
+    {"slowlog-log-slower-than", get_slow, set_slow},
+    {"slowlog-max-len", get_slow_max, set_slow_max},
+    {"snapshot-rate", get_snapshot_rate, set_snapshot_rate},
+    {"timeout", get_idle, set_idle},
+    {"tls-port", get_maxmemory, NULL},
+    {"cluster-announce-ip", get_empty, NULL},
+    {"replica-read-only", get_no, NULL},
+};
+#define SETTING_COUNT (sizeof settings / sizeof *settings)
+
+/* What Redis's tools and tests set, and synod has no use for: how small collections are encoded,
+ * what is done in the background. Values are kept, and given back. */
+static const struct kept {
+    const char *name, *value;
+} kept[] = {
+    {"active-expire-effort", "1"},
+    {"activedefrag", "no"},
+    {"activerehashing", "yes"},
+    {"client-output-buffer-limit",
+     "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60"},
+    {"client-query-buffer-limit", "1073741824"},
+    {"hash-max-listpack-entries", "512"},
+    {"hash-max-listpack-value", "64"},
+    {"hash-max-ziplist-entries", "512"},
+    {"hash-max-ziplist-value", "64"},
+    {"hll-sparse-max-bytes", "3000"},
+    {"latency-monitor-threshold", "0"},
+    {"latency-tracking", "yes"},
+    {"lazyfree-lazy-eviction", "no"},
+    {"lazyfree-lazy-expire", "no"},
+    {"lazyfree-lazy-server-del", "no"},
+    {"lazyfree-lazy-user-del", "no"},
+    {"lazyfree-lazy-user-flush", "no"},
+    {"list-compress-depth", "0"},
+    {"list-max-listpack-size", "-2"},
+    {"list-max-ziplist-size", "-2"},
+    {"maxmemory-samples", "5"},
+    {"repl-diskless-sync", "yes"},
+    {"save", ""},
+    {"set-max-intset-entries", "512"},
+    {"set-max-listpack-entries", "128"},
+    {"set-max-listpack-value", "64"},
+    {"stream-node-max-bytes", "4096"},
+    {"stream-node-max-entries", "100"},
+    {"tcp-keepalive", "300"},
+    {"zset-max-listpack-entries", "128"},
+    {"zset-max-listpack-value", "64"},
+    {"zset-max-ziplist-entries", "128"},
+    {"zset-max-ziplist-value", "64"},
+};
+#define KEPT_COUNT (sizeof kept / sizeof *kept)
+#define KEPT_MAX   256 /* bytes of a value */
+
+static const char *kept_value(const struct node *n, size_t i)
+{
+    return n->kept && n->kept[i] ? n->kept[i] : kept[i].value;
+}
+
+static bool kept_set(struct node *n, struct bytes name, struct bytes value)
+{
+    size_t i = 0;
+    while (i < KEPT_COUNT && !bytes_equal_nocase(name, kept[i].name)) i++;
+    if (i == KEPT_COUNT || value.size > KEPT_MAX) return false;
+    if (!n->kept) n->kept = mem_zalloc(KEPT_COUNT * sizeof *n->kept);
+    mem_free(n->kept[i]);
+    n->kept[i] = mem_zalloc(value.size + 1);
+    if (value.size) memcpy(n->kept[i], value.data, value.size);
+    return true;
+}
+
+void settings_deinit(struct node *n)
+{
+    for (size_t i = 0; i < KEPT_COUNT && n->kept; i++) mem_free(n->kept[i]);
+    mem_free(n->kept);
+}
+
+static bool setting_wanted(const struct local *l, const char *name)
+{
+    for (uint32_t i = 2; i < l->a->count; i++)
+        if (bytes_glob(l->a->v[i], bytes_str(name), true)) return true;
+    return false;
+}
+
+static void local_config_get(struct local *l)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_wanted(l, settings[i].name);
+    for (size_t i = 0; i < KEPT_COUNT; i++) count += setting_wanted(l, kept[i].name);
+    reply_map(l->out, count);
+    for (size_t i = 0; i < SETTING_COUNT; i++) {
+        if (!setting_wanted(l, settings[i].name)) continue;
+        struct buf value = {0};
+        settings[i].get(l->n, &value);
+        reply_bulk_str(l->out, settings[i].name);
+        reply_bulk(l->out, buf_bytes(&value));
+        buf_deinit(&value);
+    }
+    for (size_t i = 0; i < KEPT_COUNT; i++) {
+        if (!setting_wanted(l, kept[i].name)) continue;
+        reply_bulk_str(l->out, kept[i].name);
+        reply_bulk_str(l->out, kept_value(l->n, i));
+    }
+}
+
+static const struct setting *setting_find(struct bytes name)
+{
+    for (size_t i = 0; i < SETTING_COUNT; i++)
+        if (bytes_equal_nocase(name, settings[i].name)) return &settings[i];
+    return NULL;
+}
+
+static bool is_already(struct node *n, const struct setting *s, struct bytes value)
+{
+    struct buf now = {0};
+    s->get(n, &now);
+    bool same = bytes_equal(buf_bytes(&now), value);
+    buf_deinit(&now);
+    return same;
+}
+
+static void local_config_set(struct local *l)
+{
+    if (l->a->count % 2) {
+        reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
+        return;
+    }
+    for (uint32_t i = 2; i + 1 < l->a->count; i += 2) {
+        struct bytes name = l->a->v[i];
+        const struct setting *s = setting_find(name);
+        int size = (int)(name.size < 64 ? name.size : 64);
+        if (!s && kept_set(l->n, name, l->a->v[i + 1])) continue;
+        if (!s) {
+            reply_errorf(l->out,
+                         "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", size,
+                         (const char *)name.data);
+            return;
+        }
+        if (!s->set && is_already(l->n, s, l->a->v[i + 1])) continue;
+        if (!s->set) {
+            reply_errorf(l->out,
+                         "ERR CONFIG SET failed (possibly related to argument '%.*s') - can't set "
+                         "immutable config",
+                         size, (const char *)name.data);
+            return;
+        }
+        if (!s->set(l->n, l->a->v[i + 1])) {
+            reply_errorf(l->out,
+                         "ERR CONFIG SET failed (possibly related to argument '%.*s') - argument "
+                         "couldn't be parsed",
+                         size, (const char *)name.data);
+            return;
+        }
+    }
+    reply_ok(l->out);
+}
+
+static void local_config_rewrite(struct local *l)
+{
+    reply_error(l->out, "ERR The server is running without a config file");
+}
+
+const struct local_row config_locals[] = {
+    {"config|get", local_config_get},
+    {"config|rewrite", local_config_rewrite},
+    {"config|set", local_config_set},
+    {0},
+};

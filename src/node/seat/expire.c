@@ -1,0 +1,69 @@
+/* A leader deletes what has expired, a little at a time. */
+#include "node/seat/seat.h"
+#include "redis/content.h"
+#include "redis/fields.h"
+#include "redis/once.h"
+#include "shard/keys.h"
+
+/* To look at an expired key is to delete it (redis/object.h). What is locked is left to whoever has
+ * it. */
+static bool touch(void *ctx, struct view *v, struct bytes row)
+{
+    const struct group *g = ctx;
+    struct bytes key = keys_user(row, KEYS_EXPIRY_HEAD);
+    struct object o;
+    if (row.data[2] == KEYS_ONCE_EXPIRY || row.data[2] == KEYS_AHEAD) {
+        (row.data[2] == KEYS_AHEAD ? content_ahead_expire : once_expire)(v, row);
+        return true;
+    }
+    if (locks_bar(&g->locks, key, LOCK_EXCLUSIVE)) return false;
+    if (row.data[2] == KEYS_FIELDS)
+        fields_sweep_row(v, row);
+    else
+        (void)object_get(v, key, &o);
+    g->node->stats.expired += v->expired;
+    v->expired = 0;
+    return true;
+}
+
+static void expire_fetched(void *ctx, struct space_fetch *f)
+{
+    struct group *g = ctx;
+    g->expire_fetching = false;
+    if (f->result != ENGINE_E_IO)
+        g->expire_at_ms = 0;
+    else
+        (void)rebuild_unread(g);
+}
+
+static void expire_fetch(struct group *g)
+{
+    struct space_fetch *f = &g->expire_fetch;
+    const struct view *v = &g->node->view;
+    buf_clear(&f->lo);
+    buf_clear(&f->hi);
+    buf_append_bytes(&f->lo, buf_bytes(&v->miss_lo));
+    buf_append_bytes(&f->hi, buf_bytes(&v->miss_hi));
+    f->limit = 1024;
+    f->reverse = v->miss_reverse;
+    f->done = expire_fetched;
+    f->ctx = g;
+    g->expire_fetching = true;
+    space_fetch(g->shard->space, f);
+}
+
+void group_expire(struct group *g)
+{
+    struct node *n = g->node;
+    if (!g->leading || g->expire_fetching || !group_can_write(g)) return;
+    int64_t now_ms = group_time_ms(g);
+    if (now_ms < g->expire_at_ms) return;
+    uint64_t before = g->shard->batch.size;
+    int64_t wait = shard_expire(g->shard, &n->view, touch, g, now_ms, io_random(n->io));
+    if (wait == -1) expire_fetch(g);
+    if (wait < 0) wait = 1000;
+    g->expire_at_ms = now_ms + wait;
+    if (g->shard->batch.size == before) return;
+    g->dirty = true;
+    group_wake(g);
+}

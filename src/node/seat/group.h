@@ -1,0 +1,259 @@
+/* A group as this node knows it, and the replica that it may have of it. */
+#ifndef SYNOD_NODE_SEAT_GROUP_H
+#define SYNOD_NODE_SEAT_GROUP_H
+
+#include "node/core/core.h"
+#include "paxos/msg.h"
+#include "shard/locks.h"
+#include "shard/shard.h"
+#include "shard/waits.h"
+#include "shard/watch.h"
+#include "txn/hold.h"
+
+/* ---- a reply that may not leave yet ---- */
+
+/* What must be true before: the position is applied and the read round confirmed, both in this era
+ * of the group's leadership. group UINT32_MAX: nothing. */
+struct hold {
+    uint32_t group, era;
+    uint64_t position, read_seq;
+    uint64_t upto; /* a replica that has applied that has all that the reply tells */
+    bool passes;   /* also while a cut holds the group's replies: it is about that */
+};
+#define HOLD_NONE ((struct hold){.group = UINT32_MAX})
+
+enum hold_state { HOLD_WAIT, HOLD_READY, HOLD_NOT_DONE, HOLD_UNKNOWN };
+
+/* ---- groups ---- */
+
+#define GROUP_PAST_ERAS 4
+#define GROUP_FATES     1024 /* positions of a lost era whose outcome is watched */
+#define GROUP_FATE_WAIT (5000 * MS)
+
+enum fate { FATE_OPEN, FATE_DONE, FATE_NOT_DONE };
+
+/* A leadership that ended with replies outstanding. */
+struct past_era {
+    uint32_t era;
+    paxos_ballot ballot;
+    uint64_t first, end; /* positions [first, end) were open */
+    uint64_t read_confirmed;
+    uint64_t lost_at;
+    uint8_t fate[GROUP_FATES];
+};
+
+struct sent_later { /* a message that waits for the log */
+    uint64_t after_lsn;
+    uint16_t node;
+    struct buf frame;
+};
+
+/* What a group's replica here knows of the one on another node. */
+struct group_peer {
+    uint16_t node;    /* 0: free */
+    uint64_t since;   /* when it was first of interest */
+    uint16_t replica; /* as it last said; 0: it has none */
+    uint64_t chosen, applied, flushed, heard;
+    bool leads;              /* it serves the group, as it last said; */
+    bool surely;             /* ... and nobody else can */
+    bool doubted;            /* its state is not to be relied on, as it last said */
+    uint64_t wants;          /* a snapshot of this position at least, if it is doubted */
+    bool reading;            /* a LEARN is being read for it */
+    bool behind;             /* it wants what the log has no more */
+    uint64_t told_at;        /* when it was last told to have a replica */
+    uint8_t same;            /* enum agree_same: has it applied the same as this one? */
+    uint64_t mark_at, mark;  /* of its trail, as it last said (wire_state) */
+    uint64_t send_at;        /* no snapshot before */
+    struct sending *sending; /* a snapshot on its way to it (transfer.c) */
+};
+#define GROUP_PEERS     (PAXOS_MEMBERS_MAX + 2)
+#define GROUP_STRANGERS 4
+
+enum group_doubt {
+    GROUP_SURE,
+    GROUP_DOUBTED, /* a peer's state is to take its place */
+    GROUP_LOST     /* ... and it cannot follow what is chosen meanwhile */
+};
+
+struct group {
+    struct node *node;
+    uint32_t id;
+    struct ring_group row;      /* as the cluster map has it; id 0 and state FREE: not in it yet */
+    uint16_t slot_lo, slot_hi;  /* of the replica here, else of the row */
+    struct paxos_config config; /* of the replica here, else of the row */
+    struct paxos_id config_id;
+    uint16_t replica;   /* mine; 0: no replica here */
+    uint16_t tombstone; /* replica ids up to this one died here: none of them may come back */
+    uint64_t installed; /* position of the replica's last snapshot; 0: none */
+    bool broken;        /* its data failed to apply: takes no part */
+    bool bearing;       /* a birth or a death is being written */
+    struct shard_write *writing;
+    struct birth *birth; /* what is written, if it is a birth (replica.c) */
+    bool dying;          /* takes no part any more; its data goes when nothing uses it */
+    struct group *heir;  /* has its slots and its data, by position heir_at of its log (merge.c) */
+    uint64_t heir_at;
+    uint32_t took;   /* the last group that the replica here took over, in this life; 0: none */
+    uint8_t doubt;   /* enum group_doubt: how far its state here is to be relied on (rebuild.c); */
+    bool lone;       /* ... it is not, and no other replica could take over; */
+    bool blind;      /* ... the map's rows could not be read: it does not serve; */
+    bool damaged;    /* ... a part of it cannot be read, and goes first (scrub.c); */
+    char *doubt_why; /* ... in a few words; NULL: it is */
+    uint64_t doubt_at, succeeded_at;
+    struct installing *installing; /* a snapshot is coming in (transfer.c) */
+    uint64_t ask_at;               /* when to ask for one again */
+    bool transferring;             /* some member wants a snapshot, or gets one */
+
+    struct paxos *px;
+    struct paxos_slot *ring;
+    uint32_t ring_capacity;
+    struct shard *shard; /* NULL while a snapshot is installed */
+
+    uint64_t lsn_synced; /* paxos' numbering */
+    uint64_t synced_to;  /* while a completion is handed out (node.c) */
+    struct group *synced_next;
+    struct sent_later *later; /* FIFO ring */
+    uint32_t later_head, later_count, later_capacity;
+
+    uint32_t era; /* of my leadership here; 0: never led */
+    bool leading; /* serving in this era */
+    paxos_ballot era_ballot;
+    uint64_t era_began;
+    uint64_t read_open,
+        read_confirmed; /* rounds of reads: the one that is filling; the last that was confirmed */
+    bool reads_this_turn;
+    paxos_ballot bound_to; /* my promise, when it was last looked at, and since when it is that */
+    uint64_t bound_at;
+    uint16_t successor; /* the replica that group_hand_over named; 0: none */
+    bool retry_waiting; /* look at `waiting` again in this turn */
+    bool awake;         /* in node->awake: group_turn has something to do */
+    struct group *awake_next;
+    bool busy;    /* in node->busy: group_slow looks at it with every slow turn */
+    bool resting; /* only an event, or a change among the nodes, gives group_slow anything to do */
+    struct group *busy_next;
+    struct wire_state said; /* what peers were last told of it */
+    bool news;              /* that may be old */
+    bool campaigning;       /* counted in the node's */
+    bool dirty;             /* has an open batch */
+    struct past_era *past[GROUP_PAST_ERAS];
+
+    bool draining;            /* writes wait: something is to be proposed that nothing may follow */
+    struct buf config_wanted; /* the configuration to propose, once the batch is out; empty: none */
+    uint64_t drain_since;
+    uint64_t alone_at; /* position of a SPLIT, SEAL or MERGE under way; 0: none */
+    uint64_t reconcile_at;
+    bool asking;        /* a report or request about this group is under way to group 0, */
+    uint32_t asked_era; /* since this era */
+    bool reopen;        /* sealed, and by group 0's word it may open again */
+    uint64_t sealed_since;
+
+    uint16_t leader_hint; /* node that leads, as last known; 0: unknown */
+    struct list waiting;  /* requests that wait for a leader, or for room */
+    uint64_t tick_at;     /* no earlier than this may paxos want a tick; 0: look */
+    int64_t time_ms;      /* of the group, at time_at (group_time_ms) */
+    uint64_t time_at;
+    int64_t expire_at_ms;
+    struct space_fetch expire_fetch;
+    bool expire_fetching;
+    uint64_t flush_retry_at;
+    uint64_t
+        chosen_durable; /* what a restart would know to be chosen, at least; as told to peers */
+    uint64_t hint_next, hint_next_lsn, hint_last,
+        hint_last_lsn; /* records that will raise it, once on disk; 0: none */
+    uint32_t learns;   /* reads of the log under way */
+    struct group_peer peer[GROUP_PEERS];
+    struct {
+        uint16_t replica, node;
+    } stranger[GROUP_STRANGERS]; /* replicas that spoke and are not in config: where they live */
+    struct watch watch;          /* leader: what WATCH asks */
+    struct waits waits;          /* leader: who waits for keys to be written (block.c) */
+    struct locks locks;          /* leader: what transactions over groups have (txn_leader.c) */
+    struct cut_hold hold;        /* leader: replies are held for a cut (cut_leader.c) */
+    struct buf hold_rows;        /* its `rows` */
+    struct locks prepared;       /* READONLY: who is, as this replica has it (txn_replica.c) */
+    bool prepared_known;         /* ... since somebody asked */
+    uint64_t told;               /* the newest position that a reply from another node came with */
+    uint64_t stale_after;        /* READONLY: nothing is read here before, for a cut may be held */
+    struct list pins;            /* states of the replica here that are kept (pin.c) */
+    uint64_t quiet_until;        /* until then none begins here: something waits for their end */
+    uint64_t load, load_before, load_rate; /* commands evaluated; a second ago; per second */
+};
+
+struct pin {
+    struct list link; /* group->pins */
+    struct group *group;
+    uint64_t cut, position, expires_at;
+    uint16_t slot_lo, slot_hi;
+    int64_t now_ms; /* of the entry: what has expired is the same wherever it is read */
+    struct space_pin *state;
+    uint32_t readers;
+    bool dropped; /* goes with its last reader */
+    bool known;   /* there is a row: `in` is its list of transactions */
+    struct buf in;
+};
+
+/* NULL: there is none of that id. */
+static inline struct group *group_named(const struct node *n, uint32_t id)
+{
+    return id < n->group_count ? n->group[id] : NULL;
+}
+/* The replica of its configuration that lives on the node; 0: none. */
+static inline uint16_t group_replica_on(const struct group *g, uint16_t node)
+{
+    int at = paxos_config_member(&g->config, node);
+    return at < 0 ? 0 : g->config.member[at].replica;
+}
+/* Makes group_slow look at it in the next slow turn, and not only when its turn comes. */
+static inline void group_busy(struct group *g)
+{
+    if (g->busy) return;
+    g->resting = false;
+    g->news = true;
+    g->busy = true;
+    g->busy_next = g->node->busy;
+    g->node->busy = g;
+}
+/* Makes group_turn look at the group at the end of this turn. */
+static inline void group_wake(struct group *g)
+{
+    group_busy(g);
+    if (g->awake) return;
+    g->awake = true;
+    g->awake_next = g->node->awake;
+    g->node->awake = g;
+}
+/* ... and at its waiting requests. */
+static inline void group_retry(struct group *g)
+{
+    g->retry_waiting = true;
+    group_wake(g);
+}
+/* Tells a checker what became of the replica. */
+static inline void group_tell(const struct group *g, enum node_replica_event what)
+{
+    const struct node_config *c = &g->node->config;
+    const struct shard *s = g->shard;
+    if (c->replica)
+        c->replica(c->ctx, what, g->id, g->replica, s ? s->applied : 0,
+                   s ? s->last_valid : (struct paxos_id){0});
+}
+/* Is the slot of the replica here? -1: any group will do. */
+static inline bool group_has_slot(const struct group *g, int32_t slot)
+{
+    if (MUTANT(MUTANT_SLOTS_BEYOND)) return true;
+    return slot < 0 || (slot >= g->slot_lo && slot < g->slot_hi);
+}
+static inline uint64_t group_flushed(const struct group *g)
+{
+    return g->shard ? g->shard->flushed : 0;
+}
+/* What is read here is not to be relied on, and somebody else can be asked. */
+static inline bool group_yields(const struct group *g)
+{
+    return g->doubt && !g->lone;
+}
+static inline bool tracing(const struct group *g)
+{
+    return !list_empty(&g->node->traces);
+}
+
+#endif

@@ -1,0 +1,160 @@
+/* Who is in a group, who leads it or should, and which slots are its. */
+#include "node/seat/seat.h"
+
+static uint16_t node_of_member(const struct group *g, uint16_t replica)
+{
+    for (int i = 0; i < g->config.count; i++)
+        if (g->config.member[i].replica == replica) return g->config.member[i].node;
+    return 0;
+}
+
+/* Replicas that this one's configuration does not know of spoke to it: it is behind, or they are.
+ */
+uint16_t group_node_of(const struct group *g, uint16_t replica)
+{
+    uint16_t node = node_of_member(g, replica);
+    for (int i = 0; i < GROUP_STRANGERS && !node && replica; i++)
+        if (g->stranger[i].replica == replica) node = g->stranger[i].node;
+    return node;
+}
+
+void group_meet(struct group *g, uint16_t replica, uint16_t node)
+{
+    int free = 0;
+    for (int i = 0; i < GROUP_STRANGERS; i++) {
+        if (g->stranger[i].replica == replica) return;
+        if (!g->stranger[i].replica) free = i;
+    }
+    g->stranger[free].replica = replica;
+    g->stranger[free].node = node;
+}
+
+struct group_peer *group_peer(struct group *g, uint16_t node)
+{
+    struct group_peer *free = NULL;
+    if (!node || node == g->node->identity.node || !group_replica_on(g, node)) return NULL;
+    for (int i = 0; i < GROUP_PEERS; i++) {
+        if (g->peer[i].node == node) return &g->peer[i];
+        if (!g->peer[i].node) free = &g->peer[i];
+    }
+    if (free) *free = (struct group_peer){.node = node, .since = g->node->now};
+    return free;
+}
+
+/* The member that should lead, so that leaderships are spread: the one the map names, or one by the
+ * group's number. Who is to leave the group is neither: it would only give the leadership away
+ * again. */
+uint16_t group_home(const struct group *g)
+{
+    uint16_t voter[PAXOS_MEMBERS_MAX];
+    uint32_t count = 0;
+    for (int i = 0; i < g->config.count; i++) {
+        if (g->config.member[i].role != PAXOS_VOTER) continue;
+        if (g->row.target_count && !ring_group_is_target(&g->row, g->config.member[i].node))
+            continue;
+        voter[count++] = g->config.member[i].node;
+        if (g->config.member[i].node == g->row.leader) return g->row.leader;
+    }
+    return count ? voter[g->id % count] : 0;
+}
+
+uint16_t group_leader_node(const struct group *g)
+{
+    if (!g->px) return g->leader_hint;
+    uint16_t node = group_node_of(g, paxos_leader(g->px));
+    return node ? node : g->leader_hint;
+}
+
+bool group_serves(const struct group *g)
+{
+    return g->leading && !g->broken && g->doubt != GROUP_LOST;
+}
+
+bool group_begins(const struct group *g)
+{
+    bool sealed = group_serves(g) && g->shard->sealed && !MUTANT(MUTANT_SEALED_SERVES);
+    return group_serves(g) && !paxos_transferring(g->px) && !sealed && !group_yields(g);
+}
+
+void group_hand_over(struct group *g, uint16_t replica)
+{
+    g->successor = replica;
+    group_wake(g);
+}
+
+bool group_can_write(struct group *g)
+{
+    if (g->shard->batch.size >= g->shard->batch_max || g->node->memory_full || g->draining)
+        return false;
+    return g->dirty || paxos_can_propose(g->px, 0) || g->shard->batch.size > 0;
+}
+
+void group_give_away(struct group *g)
+{
+    uint16_t best = 0;
+    for (int i = 0; i < g->config.count; i++) {
+        uint16_t replica = g->config.member[i].replica;
+        const struct peer *p = g->node->peers[g->config.member[i].node];
+        const struct group_peer *gp = group_peer(g, g->config.member[i].node);
+        if (!peer_takes_leaders(g->node, g->config.member[i].node)) continue;
+        if (gp && gp->doubted) continue;
+        if (replica == g->replica || g->config.member[i].role != PAXOS_VOTER || !p ||
+            !p->out_ready || !p->in)
+            continue;
+        if (!best || paxos_match(g->px, replica) > paxos_match(g->px, best)) best = replica;
+    }
+    if (best) group_hand_over(g, best);
+}
+
+bool group_member_lives(const struct group *g, uint16_t node)
+{
+    return node == g->node->identity.node || ring_node_heard(g->node, node);
+}
+
+bool group_is_heir(const struct group *g)
+{
+    for (uint32_t i = 0; i < g->node->group_count; i++)
+        if (g->node->group[i]->heir == g) return true;
+    return false;
+}
+
+uint16_t group_master(const struct group *g)
+{
+    uint16_t leader = group_leader_node(g);
+    return leader ? leader : g->config.member[0].node;
+}
+
+bool group_is_mine(const struct group *g)
+{
+    return group_master(g) == g->node->identity.node;
+}
+
+void ring_route(struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->row.state != RING_GROUP_SERVING) continue;
+        for (uint32_t s = g->row.slot_lo; s < g->row.slot_hi; s++) n->slot_group[s] = i;
+    }
+    /* A group that was born here, or took its neighbour over, has slots before the map says so. One
+     * that has more without a merge has yet to apply a split (seed 40000870). */
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        bool took = g->row.merge_id && g->slot_hi > g->row.slot_hi;
+        bool known = g->row.state == RING_GROUP_SERVING && !took;
+        if (known || !g->shard || g->dying || ring_is_merged_away(&g->row)) continue;
+        for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = i;
+    }
+    n->leader_epoch++;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        seat_wake_all(n->group[i]);
+        if (!list_empty(&n->group[i]->waiting)) group_retry(n->group[i]);
+    }
+}
+
+void group_peer_lags(struct group *g, struct group_peer *gp)
+{
+    if (!gp->behind) gp->wants = g->shard ? g->shard->applied : 0;
+    gp->behind = g->transferring = true;
+    group_busy(g);
+}

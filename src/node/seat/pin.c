@@ -1,0 +1,127 @@
+/* States of replicas that are kept for snapshots. A state is
+ * kept from when the SNAP of its cut is applied, whether or not a cut comes of it: only the row in
+ * group 0 makes it one, so that is asked for before anything is read. It goes with its time, when
+ * the snapshot is dropped, when the replica leaves, and with the node's life: but a node that
+ * starts again and applies the SNAP once more, for its store was older, keeps it again. */
+#include "node/seat/seat.h"
+#include "base/mem.h"
+#include "redis/cut.h"
+
+static struct pin *pin_find(const struct group *g, uint64_t cut)
+{
+    for (struct list *l = g->pins.next; l != &g->pins; l = l->next) {
+        struct pin *p = LIST_OF(l, struct pin, link);
+        if (p->cut == cut && !p->dropped) return p;
+    }
+    return NULL;
+}
+
+void pin_end(struct pin *p)
+{
+    list_remove(&p->link);
+    p->group->node->pins--;
+    space_pin_free(p->state);
+    buf_deinit(&p->in);
+    mem_free(p);
+}
+
+static void pin_let_go(struct pin *p)
+{
+    p->dropped = true;
+    if (!p->readers) pin_end(p);
+}
+
+/* Who leads says who is prepared; who follows shows nothing to READONLY clients while its leader
+ * may hold it back. */
+static void note_snapped(struct group *g, uint64_t cut)
+{
+    struct shard *s = g->shard;
+    if (!g->leading) {
+        g->stale_after = g->node->now + HOLD_MAX;
+        return;
+    }
+    if (g->hold.cut != cut || g->hold.snapped) return;
+    buf_clear(&g->hold_rows);
+    bool read = shard_txns_each(s, cut_rows_each, &g->hold_rows);
+    if (read && g->hold_rows.size <= CUT_ROWS_MAX)
+        hold_snapped(&g->hold, cut, s->applied, buf_bytes(&g->hold_rows));
+}
+
+static uint32_t pin_count(const struct group *g)
+{
+    uint32_t count = 0;
+    for (const struct list *l = g->pins.next; l != &g->pins; l = l->next) count++;
+    return count;
+}
+
+void pin_snap(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms)
+{
+    struct group *g = ctx;
+    struct node *n = g->node;
+    struct pin *p = pin_find(g, cut);
+    if (!ttl_ms) {
+        if (p) pin_let_go(p);
+        return;
+    }
+    if (p || pin_count(g) >= 2 * CUT_SNAPSHOTS_MAX) return;
+    p = mem_zalloc(sizeof *p);
+    *p = (struct pin){.group = g,
+                      .cut = cut,
+                      .position = s->applied,
+                      .slot_lo = s->slot_lo,
+                      .slot_hi = s->slot_hi,
+                      .now_ms = s->entry_ms,
+                      .state = space_pin_new(s->space)};
+    p->expires_at = io_now(n->io) + (ttl_ms < CUT_TTL_MAX_MS ? ttl_ms : CUT_TTL_MAX_MS) * MS;
+    list_push(&g->pins, &p->link);
+    n->pins++;
+    note_snapped(g, cut);
+    trace_line("group %u: keeps position %llu for cut %016llx", g->id,
+               (unsigned long long)p->position, (unsigned long long)cut);
+}
+
+/* A group at rest is looked at every few seconds: that is soon enough. */
+void pins_slow(struct group *g)
+{
+    struct list *next;
+    for (struct list *l = g->pins.next; l != &g->pins; l = next) {
+        struct pin *p = LIST_OF(l, struct pin, link);
+        next = l->next;
+        if (!p->dropped && g->node->now >= p->expires_at) pin_let_go(p);
+    }
+}
+
+void pins_drop(struct group *g)
+{
+    struct list *next;
+    for (struct list *l = g->pins.next; l != &g->pins; l = next) {
+        next = l->next;
+        pin_let_go(LIST_OF(l, struct pin, link));
+    }
+}
+
+void pins_free(struct group *g)
+{
+    while (!list_empty(&g->pins)) pin_end(LIST_OF(g->pins.next, struct pin, link));
+}
+
+uint32_t pins_of(const struct node *n, uint64_t cut)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) count += pin_find(n->group[i], cut) != NULL;
+    return count;
+}
+
+static bool has_slots(const struct pin *p, uint16_t slot_lo, uint16_t slot_hi)
+{
+    return p && p->slot_lo <= slot_lo && slot_hi <= p->slot_hi;
+}
+
+/* Groups may have split or merged since: mostly it is where the slots are now. */
+struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi)
+{
+    struct pin *p = pin_find(n->group[n->slot_group[slot_lo]], cut);
+    for (uint32_t i = 0; i < n->group_count && !has_slots(p, slot_lo, slot_hi); i++)
+        p = pin_find(n->group[i], cut);
+    return has_slots(p, slot_lo, slot_hi) ? p : NULL;
+}

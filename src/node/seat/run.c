@@ -1,0 +1,214 @@
+/* A command is evaluated on a replica: at the leader over all that is pending, or (READONLY) over
+ * what is applied. */
+#include "node/seat/seat.h"
+#include "redis/await.h"
+#include "redis/content.h"
+#include "redis/cut.h"
+#include "redis/job.h"
+#include "redis/once.h"
+#include "redis/script.h"
+#include "redis/txn.h"
+
+/* What a command that writes may compute, roughly: who answers nobody for longer is voted out. */
+#define WRITE_NS  (100 * MS)
+#define ROOM_STEP 8u /* what a reply may take, that took more than its room */
+
+bool seat_may_read_away(const struct command *cmd)
+{
+    return cmd->flags & CMD_READONLY &&
+           !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT | CMD_ROAMS | CMD_INTERNAL));
+}
+
+struct run {
+    const struct command *command;
+    const struct cmd_args *args;
+    struct reply reply;
+    struct group *group;
+    size_t room;   /* for the reply */
+    size_t wanted; /* by the reply, if that is more */
+    bool leads;    /* it is evaluated by the leader */
+    struct content_ahead *ahead;
+    struct buf written; /* keys (blobs) that scripts came to, to write to them */
+};
+
+/* Commands that need locks have them; scripts ask for each key that they come to. */
+static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
+{
+    struct run *r = ctx;
+    struct group *g = r->group;
+    const struct locks *locks = r->leads ? &g->locks : &g->prepared;
+    if (!group_has_slot(g, slot_of(key)))
+        v->refused = VIEW_FOREIGN;
+    else if (locks_bar(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
+        v->refused = VIEW_LOCKED;
+    bool heeded = g->watch.bucket || g->waits.count;
+    if (writes && r->leads && heeded) buf_blob(&r->written, key);
+    return !v->refused;
+}
+
+/* Of a view whose command has ended: `before` the reply there were so many bytes. */
+size_t seat_reply_wants(struct view *v, size_t before)
+{
+    size_t size = v->reply->size - before;
+    if (v->refused == VIEW_REPLY_TOO_LARGE) return size * ROOM_STEP; /* not read to its end */
+    if (v->reply->size > v->reply_max && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
+    return size;
+}
+
+static void run_command(void *ctx, struct view *v)
+{
+    struct run *r = ctx;
+    v->reply = r->reply.out;
+    size_t before = r->reply.out->size;
+    v->reply_max = before + r->room;
+    v->scripts = script_engine_runner(r->group->node->scripts.engine);
+    v->touch = touch;
+    v->touch_ctx = r;
+    if (seat_may_read_away(r->command))
+        v->work_max = r->group->node->config.read_ns;
+    else if (!(r->command->flags & (CMD_SCRIPT | CMD_GROUP | CMD_SYSTEM | CMD_INTERNAL)))
+        v->work_max = WRITE_NS;
+    if (r->leads) {
+        v->watch = &r->group->watch;
+        v->locks = &r->group->locks;
+        v->hold = &r->group->hold;
+        v->group = r->group->id;
+        v->leadership = r->group->era_ballot;
+    }
+    if (r->ahead) content_ahead_open(v, r->ahead);
+    r->command->fn(v, r->args, &r->reply);
+    content_ahead_close(v);
+    r->wanted = seat_reply_wants(v, before);
+}
+
+void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_max)
+{
+    if (v->refused == VIEW_ANSWER_TOO_LARGE)
+        reply_errorf(out,
+                     "ERR the answer is larger than the %u KiB that are kept for a token; nothing "
+                     "was changed",
+                     ONCE_REPLY_MAX >> 10);
+    else if (v->refused == VIEW_REPLY_TOO_LARGE)
+        reply_errorf(
+            out, "ERR the reply is larger than %u MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
+            REPLY_MAX >> 20);
+    else if (v->refused == VIEW_EFFECTS_TOO_LARGE)
+        reply_errorf(out,
+                     "ERR the command would write more than %zu KiB at once; nothing was changed, "
+                     "do it in parts",
+                     effects_max >> 10);
+    else if (v->refused == VIEW_LONG && v->work_max == WRITE_NS)
+        reply_error(out, "ERR the command would keep all others of its keys' group waiting for too "
+                         "long; nothing was changed, do it in parts");
+    else if (v->refused == VIEW_LONG)
+        reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
+                         "HSCAN), or with a shorter pattern");
+    else if (v->refused == VIEW_LATER)
+        reply_error(out, "TRYAGAIN the group is being split");
+    else if (v->refused == VIEW_SEALED)
+        reply_error(out, "TRYAGAIN the group is being merged with another");
+    else
+        reply_error(out, "TRYAGAIN the keys of this command are being split into two groups; "
+                         "nothing was changed");
+}
+
+void seat_reply_failed(struct reply *out)
+{
+    reply_error(out, "IOERR the storage engine of the leader failed to read; see its log");
+}
+
+/* Is it a script's own doing that it was refused? */
+static enum ran refusal(const struct view *v, const struct run *run)
+{
+    const struct command *cmd = run->command;
+    const struct cmd_args *a = run->args;
+    if (v->refused == VIEW_LOCKED) return RAN_LOCKED;
+    if (v->refused == VIEW_WAITS) return RAN_WAITS;
+    if (v->refused == VIEW_LONG) return seat_may_read_away(cmd) ? RAN_LONG : RAN_DONE;
+    if (v->refused == VIEW_REPLY_TOO_LARGE && run->room < REPLY_MAX) return RAN_LARGE;
+    return v->refused == VIEW_FOREIGN && script_roams(cmd, a) ? RAN_FOREIGN : RAN_DONE;
+}
+
+static void note_written(struct group *g, struct bytes keys)
+{
+    struct reader r = reader_of(keys);
+    while (reader_left(&r)) seat_wrote_key(g, reader_blob(&r));
+}
+
+static void passed(void *ctx, struct bytes key)
+{
+    seat_wake(ctx, key);
+}
+
+void seat_count(struct node *n, const struct command *cmd, const struct view *v)
+{
+    n->stats.evaluated++;
+    n->stats.expired += v->expired;
+    if (!(cmd->flags & CMD_READONLY)) return;
+    n->stats.keys_found += v->hits;
+    n->stats.keys_absent += v->absent;
+}
+
+enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                  struct run_options o, struct buf *out, struct hold *hold)
+{
+    struct node *n = g->node;
+    struct reply reply = {out, o.version};
+    struct run run = {cmd, a, reply, g, o.room, .leads = true, .ahead = o.ahead};
+    bool sees_all = cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE;
+    struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd)};
+    size_t before = out->size;
+    uint64_t saw;
+
+    io_doing(n->io, cmd->name, g->id);
+    if (cmd->kind == CMD_IS_WATCH) watch_start(&g->watch);
+    if (cut_is(cmd)) cut_before(g);
+    enum shard_result result =
+        shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &saw);
+    if (result == SHARD_DONE && view_wrote(&n->view)) {
+        seat_wrote(g, cmd, a);
+        note_written(g, buf_bytes(&run.written));
+    }
+    buf_deinit(&run.written);
+    if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, passed, g);
+    if (result == SHARD_DONE && txn_is(cmd)) txn_ran(g, cmd, a);
+    if (result == SHARD_DONE && job_begins(cmd, a)) n->seat->job_written(n);
+    if (result != SHARD_DONE) out->size = before; /* nothing happened */
+    if (result == SHARD_MISS) {
+        n->stats.misses++;
+        return RAN_MISSED;
+    }
+    enum ran why = result == SHARD_REFUSED ? refusal(&n->view, &run) : RAN_DONE;
+    n->reply_wanted = run.wanted;
+    if (why != RAN_DONE) return why;
+    if (result == SHARD_FAILED && rebuild_unread(g)) return RAN_UNREAD;
+    if (result == SHARD_FAILED) seat_reply_failed(&reply);
+    if (result == SHARD_REFUSED) seat_reply_refused(&reply, &n->view, g->shard->effects_max);
+    uint64_t upto = result == SHARD_DONE ? g->shard->upto : 0;
+    if (result == SHARD_DONE && txn_is(cmd)) saw = txn_saw(&g->locks, cmd, a, saw);
+    *hold = group_hold(g, saw, result == SHARD_DONE && view_wrote(&n->view));
+    hold->upto = upto;
+    hold->passes = cut_is(cmd);
+    if (hold->passes) cut_after(g);
+    seat_count(n, cmd, &n->view);
+    g->load++;
+    return RAN_DONE;
+}
+
+bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                    uint8_t version, struct buf *out)
+{
+    struct node *n = g->node;
+    struct run run = {cmd, a, {out, version}, g, REPLY_MAX, .leads = false};
+    struct shard_task task = {.run = run_command, .ctx = &run};
+    size_t before = out->size;
+    enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
+    if (result == SHARD_DONE) return true;
+    out->size = before;
+    return false;
+}
+
+bool seat_refuses_full(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    return n->log_full && (cmd->flags & CMD_DENYOOM || job_takes_room(cmd, a));
+}

@@ -1,0 +1,122 @@
+/* Transactions over groups, at the leader of one of their groups: what of it is in memory alone:
+ * its locks. What is asked of a group, and what is kept in it: redis/txn.h. */
+#include "base/assert.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+#include "node/seat/seat.h"
+#include "redis/txn.h"
+
+#define QUIET_TIME (500 * MS)
+
+/* ---- around an evaluation ---- */
+
+struct place {
+    const struct group *group;
+    bool here;
+};
+
+static void look_place(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    struct place *p = ctx;
+    p->here &= group_has_slot(p->group, txn_slot(mode, key));
+}
+
+/* What is locked here must be the group's, whatever the coordinator's map said. */
+static bool items_are_here(const struct group *g, struct bytes items)
+{
+    struct place p = {g, locks_items_sound(items)};
+    if (p.here) locks_items(items, look_place, &p);
+    return p.here;
+}
+
+/* What was prepared here may have been answered, although its effects are not done yet: a command
+ * that walks over keys waits for all of it, as one that names a key does for who has that locked.
+ * It waits for nobody who is prepared later, and nobody waits for it. */
+static bool may_walk(struct group *g, uint64_t came)
+{
+    return MUTANT(MUTANT_WALK_UNDECIDED) || !locks_prepared_by(&g->locks, came);
+}
+
+bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                 uint64_t came)
+{
+    struct txn_id id;
+    if (cmd->kind == CMD_IS_LOCK) {
+        if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
+        bool quiet = g->alone_at || g->node->now < g->quiet_until;
+        if (quiet && !locks_find(&g->locks, id)) return false; /* (seed 35000739) */
+    } else if (!g->locks.owners || MUTANT(MUTANT_TXN_BARLESS)) {
+        return true;
+    }
+    group_busy(g);
+    if (g->locks.newest > g->node->txn_clock) g->node->txn_clock = g->locks.newest;
+    if (cmd->flags & CMD_WALK) return may_walk(g, came);
+    bool may = txn_admits(&g->locks, cmd, a, g->node->now);
+    if (!may && cmd->spread != CMD_SPREAD_NONE) (void)txn_quiet(g); /* FLUSHALL: all keys */
+    return may;
+}
+
+void txn_ran(struct group *g, const struct command *cmd, const struct cmd_args *a)
+{
+    struct txn_id id;
+    bool one = txn_get_id(a->v[2], &id);
+    if (cmd->kind == CMD_IS_FORGET) txn_evaluated(&g->locks, cmd, a, g->node->now);
+    if (!one || cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET)
+        return;
+    if (cmd->kind == CMD_IS_HOLDS) {
+        struct lock_owner *o = locks_find(&g->locks, id);
+        if (o) o->at = g->node->now;
+        return;
+    }
+    txn_evaluated(&g->locks, cmd, a, g->node->now);
+    if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE) g->node->seat->txn_ended(g, id);
+    group_retry(g);
+}
+
+/* Who is not prepared yet must try again: it may itself wait for one that this keeps out. */
+bool txn_quiet(struct group *g)
+{
+    struct lock_owner *next;
+    g->quiet_until = g->node->now + QUIET_TIME;
+    for (struct lock_owner *o = g->locks.first; o; o = next) {
+        next = o->next;
+        if (o->state == LOCK_OPEN) locks_drop(&g->locks, o);
+    }
+    return !g->locks.owners || MUTANT(MUTANT_TXN_SPLIT);
+}
+
+/* A group that is sealed had nobody prepared or decided, nor ever will: that it can say. */
+bool txn_answers_sealed(const struct group *g, const struct command *cmd)
+{
+    bool asks = txn_is(cmd) && cmd->kind != CMD_IS_LOCK && !g->locks.owners;
+    return asks && group_serves(g) && !paxos_transferring(g->px);
+}
+
+/* ---- leaderships ---- */
+
+static void restore(void *ctx, struct bytes key, struct bytes value)
+{
+    struct group *g = ctx;
+    struct txn_record r;
+    struct txn_id id;
+    bool sound = txn_row_id(key, &id) && txn_record_get(value, &r);
+    ASSERT(sound);
+    enum lock_state state = r.state == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED;
+    (void)locks_restore(&g->locks, id, r.start, state, r.items, value, g->node->now);
+}
+
+/* No two leaderships give the same tokens: an owner's is of the one that began it (G1). */
+bool txn_era_begin(struct group *g)
+{
+    locks_clear(&g->locks);
+    txn_prepared_forget(g);
+    if (!MUTANT(MUTANT_TXN_TOKEN)) g->locks.tokens = hash_mix(g->era_ballot);
+    g->quiet_until = 0;
+    return MUTANT(MUTANT_TXN_UNLOCKED) || shard_txns_each(g->shard, restore, g);
+}
+
+void txn_era_end(struct group *g)
+{
+    locks_clear(&g->locks);
+}

@@ -1,0 +1,44 @@
+/* Who is prepared in a group, as a replica knows it that does not lead: what a transaction's client
+ * was told may have effects there that are not done yet, and a READONLY client is not to miss them.
+ * Kept from the first such question on until the replica leads, or is another one. */
+#include "base/mutant.h"
+#include "node/seat/seat.h"
+#include "redis/txn.h"
+
+static void prepared_put(void *ctx, struct bytes key, struct bytes value)
+{
+    struct group *g = ctx;
+    struct txn_record r;
+    struct txn_id id;
+    if (txn_row_id(key, &id) && txn_record_get(value, &r) && r.state == TXN_PREPARED)
+        (void)locks_restore(&g->prepared, id, r.start, LOCK_PREPARED, r.items, value, g->node->now);
+}
+
+void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted)
+{
+    struct group *g = ctx;
+    struct txn_id id;
+    (void)s;
+    if (!g->prepared_known || !txn_row_id(key, &id)) return;
+    struct lock_owner *o = locks_find(&g->prepared, id);
+    if (o) locks_drop(&g->prepared, o);
+    if (!deleted) prepared_put(g, key, value);
+}
+
+void txn_prepared_forget(struct group *g)
+{
+    locks_clear(&g->prepared);
+    g->prepared_known = false;
+}
+
+bool txn_may_read(struct group *g, const struct command *cmd, const struct cmd_args *a)
+{
+    if (MUTANT(MUTANT_STALE_UNDECIDED)) return true;
+    if (!g->prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
+        txn_prepared_forget(g);
+        return false;
+    }
+    g->prepared_known = true;
+    if (cmd->flags & CMD_WALK) return !g->prepared.owners;
+    return txn_admits(&g->prepared, cmd, a, g->node->now);
+}
