@@ -65,8 +65,7 @@ enum cmd_kind {
     CMD_IS_BATCH, /* what stood between MULTI and EXEC (redis/multi.h) */
     CMD_IS_ONCE,  /* redis/once.h */
     CMD_IS_PASS,  /* redis/await.h */
-    CMD_IS_WATCH,
-    CMD_IS_LOCK, /* from here on: redis/txn.h */
+    CMD_IS_LOCK,  /* from here on: redis/txn.h */
     CMD_IS_HOLDS,
     CMD_IS_FINISH,
     CMD_IS_RESOLVE,

@@ -119,8 +119,8 @@ bool multi_unchanged(struct view *v, struct bytes watches)
     struct object o;
     int more;
     while ((more = watched_next(&r, &w)) == 1) {
-        bool same = v->watch && v->watch->bucket && w.group == v->group &&
-                    w.leadership == v->leadership && watch_version(v->watch, w.key) == w.version;
+        bool same = v->watch && w.group == v->group && w.leadership == v->leadership &&
+                    watch_version(v->watch, w.key) == w.version;
         if (!same || object_get(v, w.key, &o) == OBJECT_MISSED ||
             (o.type != OBJECT_NONE) != w.existed)
             return false;
@@ -168,7 +168,7 @@ void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
         watched_put(&one,
                     &(struct watched){.group = v->group,
                                       .leadership = v->leadership,
-                                      .version = v->watch ? watch_version(v->watch, a->v[i]) : 0,
+                                      .version = v->watch ? watch_begin(v->watch, a->v[i]) : 0,
                                       .existed = o.type != OBJECT_NONE,
                                       .key = a->v[i]});
         reply_bulk(out, buf_bytes(&one));

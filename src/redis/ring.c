@@ -597,9 +597,9 @@ const struct command ring_commands[] = {
            "<replicas | grace-ms | moves-max | split-keys | split-ops | merge-keys> value"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_SPREAD_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key", "Is a key written to from here on?",
-     "key [key ...]", .kind = CMD_IS_WATCH},
+     "key [key ...]"},
     {"watch-all", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1,
      CMD_SPREAD_CONCAT, multi_watch, "cluster", "synod 0.1", "O(1) for every key",
-     "Is a key written to from here on?", "key [key ...]", .kind = CMD_IS_WATCH},
+     "Is a key written to from here on?", "key [key ...]"},
 };
 const size_t ring_command_count = sizeof ring_commands / sizeof *ring_commands;

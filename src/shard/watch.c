@@ -1,42 +1,40 @@
 #include "shard/watch.h"
 #include "base/hash.h"
-#include "base/mem.h"
 
-#define BUCKETS (1u << 16)
-
-void watch_start(struct watch *w)
+static void *version_of(const struct watch *w, uint64_t hash)
 {
-    if (!w->bucket) w->bucket = mem_zalloc(BUCKETS * sizeof *w->bucket);
+    void *version = map_get(&w->young, hash);
+    return version ? version : map_get(&w->old, hash);
 }
 
-void watch_stop(struct watch *w)
+uint64_t watch_begin(struct watch *w, struct bytes key)
 {
-    mem_free(w->bucket);
-    *w = (struct watch){0};
-}
-
-static uint64_t *bucket_of(const struct watch *w, struct bytes key)
-{
-    return &w->bucket[hash64(key, 0) & (BUCKETS - 1)];
+    uint64_t hash = hash64(key, 0);
+    void *version = version_of(w, hash);
+    if (!version) version = (void *)++w->last;
+    if (w->young.count >= WATCH_KEYS) {
+        map_deinit(&w->old);
+        w->old = w->young;
+        w->young = (struct map){0};
+    }
+    map_put(&w->young, hash, version);
+    return (uintptr_t)version;
 }
 
 uint64_t watch_version(const struct watch *w, struct bytes key)
 {
-    uint64_t last = *bucket_of(w, key);
-    return last > w->base ? last : w->base;
+    return (uintptr_t)version_of(w, hash64(key, 0));
 }
 
-void watch_tick(struct watch *w)
+void watch_written(struct watch *w, struct bytes key)
 {
-    w->clock++;
+    uint64_t hash = hash64(key, 0);
+    (void)map_remove(&w->young, hash);
+    (void)map_remove(&w->old, hash);
 }
 
-void watch_note(struct watch *w, struct bytes key)
+void watch_clear(struct watch *w)
 {
-    *bucket_of(w, key) = w->clock;
-}
-
-void watch_note_all(struct watch *w)
-{
-    w->base = w->clock;
+    map_deinit(&w->young);
+    map_deinit(&w->old);
 }

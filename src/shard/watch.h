@@ -1,24 +1,33 @@
-/* What WATCH needs: has a key been written since? A leader counts the evaluations that wrote, and
- * keeps for each of 64 Ki buckets of keys the last that wrote to one of them. Never wrong in saying
- * "not written", for all that is written in a leadership is evaluated by its leader; two keys of
- * one bucket, or another leader, abort a transaction that need not be. Made at the first WATCH. */
+/* What WATCH needs: has a key been written since? A leader gives each key that is watched a version
+ * that no other had, and forgets it when the key is written. Keys are known by 64 bits of their
+ * hash.
+ *
+ * Never wrong in saying "not written", for all that is written in a leadership is evaluated by its
+ * leader. Nobody says when it watches no more, so versions are forgotten by age, too: once
+ * WATCH_KEYS other keys of the group were watched since, and not written. That, or another leader,
+ * aborts a transaction that need not be. */
 #ifndef SYNOD_SHARD_WATCH_H
 #define SYNOD_SHARD_WATCH_H
 
-#include "base/buf.h"
+#include "base/bytes.h"
+#include "base/map.h"
 
-struct watch {
-    uint64_t clock;   /* evaluations noted */
-    uint64_t base;    /* no key was written after it, as far as its bucket says: all were, then */
-    uint64_t *bucket; /* NULL: nobody watches in this leadership */
+#define WATCH_KEYS (1u << 17) /* more than one connection may watch */
+
+struct watch {             /* {0} is empty */
+    uintptr_t last;        /* version */
+    struct map young, old; /* hash of a key -> its version */
 };
 
-void watch_start(struct watch *w);
-void watch_stop(struct watch *w); /* the leadership is over */
-uint64_t watch_version(const struct watch *w, struct bytes key);
-/* An evaluation has written. */
-void watch_tick(struct watch *w);
-void watch_note(struct watch *w, struct bytes key);
-void watch_note_all(struct watch *w);
+/* The key is watched from now on. Returns its version, which is not 0. */
+uint64_t watch_begin(struct watch *w, struct bytes key);
+uint64_t watch_version(const struct watch *w, struct bytes key); /* 0: it has none */
+void watch_written(struct watch *w, struct bytes key);
+void watch_clear(struct watch *w); /* the leadership is over */
+
+static inline bool watch_any(const struct watch *w)
+{
+    return w->young.count || w->old.count;
+}
 
 #endif

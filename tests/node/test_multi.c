@@ -1,6 +1,7 @@
 /* MULTI, EXEC, WATCH on a cluster: whoever is asked, a transaction is evaluated at the leader of
  * its keys' group as a whole. */
 #include "cluster.h"
+#include "shard/watch.h"
 
 TEST(a_transaction_is_done_as_a_whole_through_any_node)
 {
@@ -207,6 +208,37 @@ TEST(what_a_connection_watches_is_bounded)
     buf_deinit(&line);
     buf_deinit(&reply);
     cluster_deinit(&c);
+}
+
+TEST(what_is_written_to_other_keys_aborts_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+    for (int i = 0; i < 1000; i++) client_say(k, "WATCH mine:%d", i), client_expect(k, "+OK\r\n");
+    client_says(other, "SCRIPT FLUSH\r\nFLUSHALL", "+OK\r\n+OK\r\n"); /* no key of them was there */
+    for (int i = 0; i < 2000; i++) client_say(other, "SET other:%d 1", i);
+    for (int i = 0; i < 2000; i++) client_expect(other, "+OK\r\n");
+    client_says(k, "MULTI\r\nINCR mine:0\r\nEXEC", "+OK\r\n" QUEUED "*1\r\n:1\r\n");
+
+    /* Written, and watched by another since: that does not make it as it was. */
+    client_says(k, "WATCH mine:0", "+OK\r\n");
+    client_says(other, "INCR mine:0\r\nWATCH mine:0", ":2\r\n+OK\r\n");
+    client_says(k, "MULTI\r\nINCR mine:0\r\nEXEC", "+OK\r\n" QUEUED "*-1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(watches_that_nobody_ends_take_bounded_memory)
+{
+    struct watch w = {0};
+    uint64_t version = watch_begin(&w, BYTES("first"));
+    for (uint32_t i = 0; i < 3 * WATCH_KEYS; i++) {
+        if (i == WATCH_KEYS) assert_int_equal(watch_version(&w, BYTES("first")), version);
+        (void)watch_begin(&w, bytes_of(&i, sizeof i));
+    }
+    assert_true(w.young.count + w.old.count <= 2 * WATCH_KEYS);
+    assert_int_not_equal(watch_begin(&w, BYTES("first")), version);
+    watch_clear(&w);
 }
 
 TEST_MAIN

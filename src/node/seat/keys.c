@@ -18,7 +18,7 @@ void seat_wake_all(struct group *g)
 
 void seat_wrote_key(struct group *g, struct bytes key)
 {
-    if (g->watch.bucket) watch_note(&g->watch, key);
+    if (watch_any(&g->watch)) watch_written(&g->watch, key);
     seat_wake(g, key);
 }
 
@@ -37,9 +37,8 @@ void seat_wrote(struct group *g, const struct command *cmd, const struct cmd_arg
 {
     struct cmd_args request;
     bool kept_only = cmd->kind == CMD_IS_ONCE && !once_did(&g->node->view);
-    bool heeded = g->watch.bucket || g->waits.count;
+    bool heeded = watch_any(&g->watch) || g->waits.count;
     if (!heeded || kept_only || !(cmd->flags & CMD_WRITE)) return;
-    watch_tick(&g->watch);
     cmd = once_request(cmd, a, &request);
     if (cmd->kind == CMD_IS_BATCH && MUTANT(MUTANT_WATCH_UNNOTED)) return;
     if (txn_is(cmd))
@@ -48,6 +47,6 @@ void seat_wrote(struct group *g, const struct command *cmd, const struct cmd_arg
         multi_commands(&request, note_command, g);
     else if (cmd->first)
         (void)command_keys(cmd, &request, note_key, g);
-    else
-        watch_note_all(&g->watch), seat_wake_all(g);
+    else if (g->node->view.wiped) /* who watches sees for itself that its key is gone */
+        seat_wake_all(g);
 }

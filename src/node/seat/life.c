@@ -210,7 +210,7 @@ void group_free(struct group *g)
     buf_deinit(&g->expire_fetch.hi);
     buf_deinit(&g->config_wanted);
     shard_free(g->shard);
-    watch_stop(&g->watch);
+    watch_clear(&g->watch);
     locks_clear(&g->locks);
     locks_clear(&g->prepared);
     mem_free(g);

@@ -41,7 +41,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
         v->refused = VIEW_FOREIGN;
     else if (locks_bar(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
         v->refused = VIEW_LOCKED;
-    bool heeded = g->watch.bucket || g->waits.count;
+    bool heeded = watch_any(&g->watch) || g->waits.count;
     if (writes && r->leads && heeded) buf_blob(&r->written, key);
     return !v->refused;
 }
@@ -161,7 +161,6 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     uint64_t saw;
 
     io_doing(n->io, cmd->name, g->id);
-    if (cmd->kind == CMD_IS_WATCH) watch_start(&g->watch);
     if (cut_is(cmd)) cut_before(g);
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &saw);
