@@ -156,6 +156,8 @@ enum mutant {
     MUTANT_WORD_KEPT = 180,  /* who was told and takes nothing, or not all, tells nobody */
     MUTANT_WORD_YOUNG = 181, /* with a new leader all begin to wait at the same time */
     MUTANT_WORD_HASTY = 182, /* nil is said before all groups were heard */
+    /* what is sent again (src/node/call) */
+    MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
 };
 
 #ifdef SYNOD_MUTANTS

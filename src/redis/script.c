@@ -48,11 +48,6 @@ bool script_is_in(const struct command *c, const struct cmd_args *a)
     return flags_in(c, a) & CMD_SCRIPT;
 }
 
-bool script_roams(const struct command *c, const struct cmd_args *a)
-{
-    return flags_in(c, a) & (CMD_SCRIPT | CMD_ROAMS);
-}
-
 static void run(struct view *v, const struct cmd_args *a, struct script_call *call,
                 struct reply *out)
 {

@@ -10,7 +10,7 @@ test('node_identity', executable('test_identity', 'test_identity.c', planted, in
   dependencies: [node_dep, sim_world_dep, cmocka]), suite: 'unit')
 test('node_past', executable('test_past', 'test_past.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_requests', executable('test_requests', 'test_requests.c', 'node_asks.c', 'cluster.c', include_directories: test_inc,
+test('node_requests', executable('test_requests', 'test_requests.c', planted, 'node_asks.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_clients', executable('test_clients', 'test_clients.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)

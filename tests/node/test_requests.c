@@ -1060,4 +1060,45 @@ TEST(frames_of_a_lying_peer_are_refused_without_harm)
     cluster_deinit(&c);
 }
 
+/* Its node evaluates it as the leader, and nobody else ever hears of that. */
+static struct client *said_to_a_lost_leader(struct cluster *c, uint32_t group, const char *lines)
+{
+    cluster_run(c, 4000); /* leaderships are where they belong */
+    uint32_t leader = cluster_leader(c, group);
+    struct client *k = client_open(c, leader);
+    client_says(k, "PING", "+PONG\r\n");
+    for (int cut = 1; cut >= 0; cut--) {
+        for (uint32_t i = 0; i < 3; i++)
+            if (i != leader) world_block(c->w, i, leader, cut), world_block(c->w, leader, i, cut);
+        if (!cut) break;
+        client_say(k, "%s", lines);
+        cluster_run(c, 2500);
+        client_says(client_open(c, (leader + 1) % 3), "SET {a}other 1", "+OK\r\n");
+    }
+    return k;
+}
+
+TEST(what_a_lost_leader_did_not_do_is_sent_again_in_its_order)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k =
+        said_to_a_lost_leader(&c, 0, "APPEND a 1\r\nGET {a}other\r\nMULTI\r\nAPPEND a 2\r\nEXEC");
+    client_say(k, "APPEND a 3\r\nGET a");
+    client_expect(k, ":1\r\n$1\r\n1\r\n+OK\r\n" QUEUED "*1\r\n:2\r\n:3\r\n$3\r\n123\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(it_is_not_done_behind_a_transaction_that_came_later)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 2, 3);
+    struct client *k = said_to_a_lost_leader(&c, 1, "SET a first\r\nMSET a later b later");
+    assert_true(starts(client_reply(k, &reply), "-TRYAGAIN"));
+    client_says(k, "GET a", "+OK\r\n$5\r\nlater\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -520,7 +520,7 @@ static void transfers(struct cluster *c, int rounds, const char *meanwhile)
         if (meanwhile && i == rounds / 4) client_say(oper, "%s", meanwhile);
         for (int n = 0; n < 3; n++) {
             struct bytes r = client_reply(k[n], &reply);
-            assert_true(r.data[0] == '*' || memcmp(r.data, "-TRYAGAIN", 9) == 0);
+            assert_true(r.data[0] == '*');
             done += r.data[0] == '*';
         }
         added += client_reply(plain, &reply).data[0] == ':';

@@ -16,31 +16,63 @@
 #define SLOW_PENDING                                                                               \
     (64u << 10) /* ... for answers of one client that are under way: then only names */
 
-static void keep_words(struct client *c, struct answer *a)
+static void put_shown(struct buf *out, const struct command *cmd, const struct cmd_args *args)
 {
-    const struct resp_args *args = &c->args;
     uint32_t words = args->count < SLOW_WORDS ? args->count : SLOW_WORDS;
-    a->said_at = (uint32_t)c->said.size;
-    if (!a->command || c->node->slow_micros < 0 || c->said.size > SLOW_PENDING) return;
-    uint32_t open = a->command->parent ? 2 : 1; /* its name */
-    if (!(a->command->flags & CMD_SECRET)) open = UINT32_MAX;
+    uint32_t open = !(cmd->flags & CMD_SECRET) ? UINT32_MAX : cmd->parent ? 2 : 1; /* its name */
     for (uint32_t i = 0; i < words; i++) {
         struct bytes word = i < open ? args->v[i] : BYTES("(redacted)");
         bool cut = word.size > SLOW_WORD, last = i == SLOW_WORDS - 1 && args->count > SLOW_WORDS;
         char more[64];
         if (last) {
             int size = snprintf(more, sizeof more, "... (%u more arguments)", args->count - i);
-            buf_blob(&c->said, bytes_of(more, (size_t)size));
+            buf_blob(out, bytes_of(more, (size_t)size));
         } else if (cut) {
             int size = snprintf(more, sizeof more, "... (%zu more bytes)", word.size - SLOW_WORD);
-            buf_varint(&c->said, SLOW_WORD + (size_t)size);
-            buf_append(&c->said, word.data, SLOW_WORD);
-            buf_append(&c->said, more, (size_t)size);
+            buf_varint(out, SLOW_WORD + (size_t)size);
+            buf_append(out, word.data, SLOW_WORD);
+            buf_append(out, more, (size_t)size);
         } else {
-            buf_blob(&c->said, word);
+            buf_blob(out, word);
         }
     }
-    a->said_size = (uint32_t)c->said.size - a->said_at;
+}
+
+static void keep_words(struct client *c, struct answer *a)
+{
+    size_t before = c->said.size;
+    if (!a->command || c->node->slow_micros < 0 || before - c->said_at > SLOW_PENDING) return;
+    put_shown(&c->said, a->command, &(struct cmd_args){c->args.v, c->args.count});
+    a->said_size = (uint32_t)(c->said.size - before);
+}
+
+/* Of an answer that `ran`, whose words begin there. Their array is in `storage`. */
+static struct cmd_args words_at(const struct client *c, const struct answer *a, size_t at,
+                                struct buf *storage)
+{
+    struct reader r = reader_of(bytes_of(c->said.data + at, a->said_size));
+    uint32_t count = 0;
+    for (buf_clear(storage); reader_left(&r); count++) {
+        struct bytes word = reader_blob(&r);
+        buf_append(storage, &word, sizeof word);
+    }
+    return (struct cmd_args){(struct bytes *)(void *)storage->data, count};
+}
+
+void client_put_words(const struct client *c, struct buf *out)
+{
+    const struct answer *a = client_answer_at(c, 0);
+    if (!a->command) return;
+    if (a->ran == a->command) {
+        struct buf storage = {0};
+        struct cmd_args words = words_at(c, a, c->said_at, &storage);
+        put_shown(out, a->ran, &words);
+        buf_deinit(&storage);
+    } else if (a->ran || !a->said_size) {
+        buf_blob(out, bytes_str(a->command->name));
+    } else {
+        buf_append(out, c->said.data + c->said_at, a->said_size);
+    }
 }
 
 static struct answer *answer_add(struct client *c)
@@ -68,7 +100,7 @@ static bool reply_silent(struct client *c)
     return mode != CLIENT_REPLY_ON;
 }
 
-void client_answer(struct client *c, struct hold hold, size_t held_before)
+static struct answer *answer_held(struct client *c, struct hold hold, size_t held_before)
 {
     bool silent = reply_silent(c);
     if (silent) c->held.size = held_before;
@@ -80,7 +112,24 @@ void client_answer(struct client *c, struct hold hold, size_t held_before)
                          .silent = silent,
                          .began = c->node->now,
                          .command = c->last_command};
-    keep_words(c, a);
+    return a;
+}
+
+void client_answer(struct client *c, struct hold hold, size_t held_before)
+{
+    keep_words(c, answer_held(c, hold, held_before));
+}
+
+void client_answer_ran(struct client *c, struct hold hold, size_t held_before,
+                       const struct command *cmd, const struct cmd_args *args, int32_t slot)
+{
+    struct answer *a = answer_held(c, hold, held_before);
+    size_t before = c->said.size;
+    for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->said, args->v[i]);
+    a->said_size = (uint32_t)(c->said.size - before);
+    a->ran = cmd;
+    a->version = c->version;
+    a->slot = (int16_t)slot;
 }
 
 /* By those that came before, so that most replies fit. */
@@ -90,16 +139,23 @@ static size_t room_for(const struct client *c)
     return room < ROOM_MIN ? ROOM_MIN : room > ROOM_MAX ? ROOM_MAX : room;
 }
 
-struct request *client_request(struct client *c)
+/* For its i-th answer. */
+static struct request *request_for(struct client *c, uint32_t i)
 {
-    struct node *n = c->node;
-    struct request *r = request_new(n);
+    struct request *r = request_new(c->node);
     r->client = c;
-    r->seq = c->answer_seq + c->answer_count;
+    r->seq = c->answer_seq + i;
     r->version = c->version;
     c->async++;
     r->room = room_for(c);
     client_reserve(r, r->room);
+    return r;
+}
+
+struct request *client_request(struct client *c)
+{
+    struct node *n = c->node;
+    struct request *r = request_for(c, c->answer_count);
     struct answer *a = answer_add(c);
     *a = (struct answer){.hold = HOLD_NONE,
                          .silent = reply_silent(c),
@@ -108,6 +164,46 @@ struct request *client_request(struct client *c)
                          .request = r};
     keep_words(c, a);
     return r;
+}
+
+/* Answers before this one cannot be sent again: what stands behind them is of several groups, or
+ * may wait for ever, and has not waited for them. */
+static uint32_t first_to_rescue(const struct client *c)
+{
+    for (uint32_t i = c->answer_count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
+        const struct request *r = client_answer_at(c, i - 1)->request;
+        if (r && (r->group == UINT32_MAX || r->command->awaits)) return i;
+    }
+    return 0;
+}
+
+void client_rescue(struct client *c)
+{
+    struct node *n = c->node;
+    if (c->eras_ended == n->eras_ended) return;
+    c->eras_ended = n->eras_ended;
+    struct buf storage = {0};
+    size_t held_at = c->held_at, said_at = c->said_at;
+    for (uint32_t i = 0, first = first_to_rescue(c); i < c->answer_count; i++) {
+        struct answer *a = client_answer_at(c, i);
+        if (i >= first && a->ran && !a->request && a->hold.era != n->group[a->hold.group]->era) {
+            struct cmd_args words = words_at(c, a, said_at, &storage);
+            struct request *r = a->request = request_for(c, i);
+            request_take(r, a->ran, &words, a->version);
+            buf_append(&r->reply, c->held.data + held_at, a->size);
+            r->deadline = a->began + REQUEST_DEADLINE;
+            r->group = a->hold.group;
+            r->hold = a->hold;
+            r->keyed = a->slot >= 0;
+            r->slot = (uint16_t)a->slot;
+            r->sent = n->advanced = true;
+            c->async_epoch = 0; /* nothing overtakes it */
+            request_evaluated(r);
+        }
+        held_at += a->size;
+        said_at += a->said_size;
+    }
+    buf_deinit(&storage);
 }
 
 void client_begins_again(struct client *c, const struct request *r)
@@ -151,7 +247,7 @@ bool client_has_enough(const struct client *c)
 bool client_must_pause(const struct client *c)
 {
     return c->barrier || c->stalled || c->closing || c->answer_count >= CLIENT_ANSWERS_MAX ||
-           client_has_enough(c) || c->async_bytes > CLIENT_ASYNC_MAX;
+           client_has_enough(c) || c->async_bytes + c->said.size - c->said_at > CLIENT_ASYNC_MAX;
 }
 
 const struct request *client_first_request(const struct client *c)

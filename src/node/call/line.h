@@ -7,11 +7,14 @@
 
 struct answer { /* one a command, in order */
     struct hold hold;
-    uint32_t size; /* of its reply, next in client->held; or request != NULL */
+    uint32_t size; /* bytes that are next in client->held: its reply, unless it has a request */
     bool silent;   /* CLIENT REPLY OFF or SKIP */
     uint64_t began;
     const struct command *command; /* NULL: there is no such */
-    uint32_t said_at, said_size;   /* its words, in client->said (usage.c) */
+    uint32_t said_size; /* its words, next in client->said: as SLOWLOG shows them, or all of */
+    uint8_t version;
+    int16_t slot;
+    const struct command *ran; /* what was evaluated at once, and may have to be again; or NULL */
     struct request *request;
 };
 
@@ -71,7 +74,9 @@ struct client {
     uint64_t created_at, active_at;
     int64_t created_ms;
     const struct command *last_command; /* NULL: none, or no such */
-    struct buf said;                    /* blobs: words of the commands under way (usage.c) */
+    struct buf said; /* blobs: words of the commands under way, from said_at on */
+    size_t said_at;
+    uint64_t eras_ended; /* as the node had it when its answers were last looked at */
     uint64_t commands, in_bytes;
 };
 
@@ -82,6 +87,18 @@ struct request *
 client_request(struct client *c); /* adds an answer that waits for the returned request */
 void client_answer(struct client *c, struct hold hold,
                    size_t held_before); /* the reply was appended to c->held */
+/* The same for a command that was evaluated here, for this slot (-1: none). */
+void client_answer_ran(struct client *c, struct hold hold, size_t held_before,
+                       const struct command *cmd, const struct cmd_args *a, int32_t slot);
+/* Those of them whose leadership has ended become requests: what was not done is sent again. */
+void client_rescue(struct client *c);
+/* Appends the words of its first answer as SLOWLOG shows them: blobs. */
+void client_put_words(const struct client *c, struct buf *out);
+/* The i-th of those that have not left. */
+static inline struct answer *client_answer_at(const struct client *c, uint32_t i)
+{
+    return &c->answers[(c->answer_head + i) & (c->answer_capacity - 1)];
+}
 void client_hold_bytes(struct client *c, struct request *r, size_t bytes);
 /* Its reply takes so much of what the client may have waiting. */
 void client_reserve(struct request *r, size_t bytes);

@@ -168,7 +168,7 @@ static void barrier_next(struct client *c)
 {
     struct request *next = NULL;
     for (uint32_t i = 0; c->async > 1 && i < c->answer_count && !next; i++) {
-        struct request *o = c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        struct request *o = client_answer_at(c, i)->request;
         if (o && o->state == REQUEST_WAITING) next = o;
     }
     if (next) {
@@ -411,8 +411,7 @@ static bool later_began(const struct request *r)
 {
     const struct client *c = r->client;
     for (uint32_t i = 0; c && i < c->answer_count; i++) {
-        const struct request *o =
-            c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        const struct request *o = client_answer_at(c, i)->request;
         if (o && o->seq > r->seq && o->group == r->group && o->state != REQUEST_WAITING &&
             !o->refused)
             return true;
@@ -420,8 +419,8 @@ static bool later_began(const struct request *r)
     return false;
 }
 
-/* A script came to keys of other groups, so it becomes a transaction over groups: where its client
- * is. That script begins as one from then on. */
+/* A script came to keys of other groups, or a split has parted those of a command, so it becomes a
+ * transaction over groups: where its client is. That script begins as one from then on. */
 static void went_abroad(struct request *r)
 {
     if (r->origin) {
@@ -432,9 +431,9 @@ static void went_abroad(struct request *r)
     if (r->gone)
         request_free(r);
     else if (later_began(r))
-        request_error(r, "TRYAGAIN the script came to keys of other groups that it did not "
-                         "declare, and what was sent behind it was done first; nothing of it was "
-                         "done, send it again");
+        request_error(r, "TRYAGAIN its keys turned out to be of several groups (a script came to "
+                         "some that it did not declare, or a group was split), and what was sent "
+                         "behind it was done first; nothing of it was done, send it again");
     else
         r->node->call->abroad(r);
 }
@@ -500,7 +499,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     case RAN_LOCKED: r->barred = true; return ATTEMPT_WAITS;
     case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
     case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
-    case RAN_UNREAD: return ATTEMPT_WAITS;
+    case RAN_LATER: return ATTEMPT_WAITS;
     case RAN_FOREIGN: went_abroad(r); return ATTEMPT_OVER;
     case RAN_DONE: break;
     }
@@ -587,12 +586,11 @@ static bool same_group(const struct request *a, const struct request *b)
 
 /* Of what came later only that of its own group is waited for: elsewhere something may wait for
  * room, which it gets once all before it is answered (room.c). Who finds that in its own group
- * comes too late (client_did_later). */
+ * comes too late (regains_its_turn). */
 bool request_follows(const struct client *c, const struct request *r)
 {
     for (uint32_t i = 0; i < c->answer_count; i++) {
-        const struct request *o =
-            c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        const struct request *o = client_answer_at(c, i)->request;
         if (!o || o == r || o->state == REQUEST_DONE) continue;
         if (o->seq < r->seq) return true;
         bool waits = o->state == REQUEST_WAITING || (o->children && !o->begun);
@@ -601,17 +599,28 @@ bool request_follows(const struct client *c, const struct request *r)
     return false;
 }
 
-/* Something of its group; or its leader keeps it, to do it when there is room for the reply. */
-static bool client_did_later(const struct client *c, const struct request *r)
+/* Its answer has not left, and nobody is harmed if it is asked for again. */
+static bool is_plain_read(const struct request *r)
 {
-    for (uint64_t seq = r->seq + 1; seq < c->answer_seq + c->answer_count; seq++) {
-        const struct request *o = c->answers[(c->answer_head + (uint32_t)(seq - c->answer_seq)) &
-                                             (c->answer_capacity - 1)]
-                                      .request;
-        if (!o || !same_group(o, r)) continue;
-        if (o->state == REQUEST_DONE ? !o->refused : o->wanted > 0) return true;
+    return r->keyed && seat_may_read_away(r->command) && !r->traced && !r->command->awaits;
+}
+
+/* May it be sent again? Not if something of its group that came later was done, or its leader keeps
+ * that, to do it when there is room for the reply. What was only read is read again, behind it. */
+static bool regains_its_turn(const struct request *r)
+{
+    const struct client *c = r->client;
+    for (int takes_back = 0; takes_back < 2; takes_back++) {
+        for (uint32_t i = (uint32_t)(r->seq - c->answer_seq) + 1; i < c->answer_count; i++) {
+            struct request *o = client_answer_at(c, i)->request;
+            if (!o || !same_group(o, r) ||
+                !(o->state == REQUEST_DONE ? !o->refused : o->wanted > 0))
+                continue;
+            if (o->state != REQUEST_DONE || !is_plain_read(o)) return false;
+            if (takes_back) wait_again(o);
+        }
     }
-    return false;
+    return true;
 }
 
 /* It was merged into another, which its members did only once all of them had everything on disk.
@@ -652,7 +661,7 @@ static void request_try(struct request *r, struct group *g)
     const struct request *asked = r->parent ? r->parent : r;
     if (asked->client && request_follows(asked->client, asked)) return;
     if (r->parent) r->parent->begun = true;
-    if (r->client && r->sent && client_did_later(r->client, r)) {
+    if (r->client && r->sent && !regains_its_turn(r)) {
         request_status(r, WIRE_NOT_DONE);
         return;
     }
@@ -905,7 +914,7 @@ void request_client_gone(struct node *n, struct client *c)
 {
     (void)n;
     for (uint32_t i = 0; i < c->answer_count; i++) {
-        struct request *r = c->answers[(c->answer_head + i) & (c->answer_capacity - 1)].request;
+        struct request *r = client_answer_at(c, i)->request;
         if (!r) continue;
         bool pops = r->state == REQUEST_FORWARDED && r->command->awaits;
         if (r->wanted || pops) room_call_off(r, !pops);

@@ -104,6 +104,7 @@ struct node {
     int64_t wall_ms; /* time of day by it */
     struct prng random;
     uint64_t leader_epoch; /* rises whenever any group's leader changes, as far as known here */
+    uint64_t eras_ended;   /* leaderships of this node */
     uint64_t heartbeat_at, state_at, slow_at, beat_at, spread_at, flush_at;
     uint64_t applied_bytes, flush_bytes; /* of entries' values; when memory was last looked at */
     bool log_full;                       /* refuse writes that need room */

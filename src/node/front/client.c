@@ -23,14 +23,15 @@
 
 /* ---- answers ---- */
 
-static void held_drop(struct client *c)
+/* Lets go of what was taken from the front of a queue. */
+static void drop_taken(struct buf *queue, size_t *at)
 {
-    if (c->held_at == c->held.size) {
-        c->held_at = c->held.size = 0;
-        if (c->held.capacity > 64 * 1024) buf_deinit(&c->held);
-    } else if (c->held_at > 256 * 1024) {
-        buf_drop_front(&c->held, c->held_at);
-        c->held_at = 0;
+    if (*at == queue->size) {
+        *at = queue->size = 0;
+        if (queue->capacity > 64 * 1024) buf_deinit(queue);
+    } else if (*at > 256 * 1024 && *at > queue->size / 2) {
+        buf_drop_front(queue, *at);
+        *at = 0;
     }
 }
 
@@ -70,8 +71,9 @@ static bool answer_send(struct client *c)
             reply_error(&err, state == HOLD_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
         if (state == HOLD_NOT_DONE) c->node->stats.not_done++;
         if (state == HOLD_UNKNOWN) c->node->stats.unknown++;
-        c->held_at += a->size;
     }
+    c->held_at += a->size;
+    c->said_at += a->said_size;
     c->answer_head = (c->answer_head + 1) & (c->answer_capacity - 1);
     c->answer_count--;
     c->answer_seq++;
@@ -82,10 +84,12 @@ static bool answer_send(struct client *c)
 void client_release(struct client *c)
 {
     bool had_enough = client_has_enough(c), sent = false;
+    client_rescue(c);
     while (c->answer_count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && answer_send(c))
         sent = true;
     if (sent && had_enough && c->barrier) request_nudge(c->barrier); /* it may have its turn */
-    held_drop(c);
+    drop_taken(&c->held, &c->held_at);
+    drop_taken(&c->said, &c->said_at);
     if (c->answer_count == 0 || block_waits(client_first_request(c))) list_remove(&c->waiting);
     if (c->closing && c->answer_count == 0) {
         struct io_conn *conn = c->conn;
@@ -201,6 +205,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     node_begin(n);
     io_doing(n->io, "taking requests", UINT32_MAX);
     if (!c) return in.size; /* rejected, on its way out */
+    client_rescue(c);
     c->active_at = n->now;
     while (done < in.size && !client_must_pause(c) && !n->dead) {
         if (n->turn_commands >= TURN_COMMANDS && commands >= TURN_COMMANDS_EACH) {

@@ -126,11 +126,11 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     switch (seat_run(g, cmd, a, (struct run_options){c->version, false, REPLY_MAX, NULL}, &c->held,
                      &hold)) {
     case RAN_DONE:
-        client_answer(c, hold, before);
+        client_answer_ran(c, hold, before, cmd, a, slot);
         client_asked(c, g->id);
         break;
     case RAN_MISSED: (void)dispatch_later(c, cmd, a, g, slot, true); break;
-    case RAN_UNREAD:
+    case RAN_LATER:
     case RAN_LOCKED: (void)dispatch_later(c, cmd, a, g, slot, false); break;
     case RAN_WAITS:
     case RAN_LARGE: break; /* it has all the room there is; and only nodes ask for a word */

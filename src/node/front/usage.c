@@ -39,15 +39,14 @@ static void note_error(struct usage *u, struct bytes error)
 
 /* ---- SLOWLOG ---- */
 
-static void slow_note(struct client *c, const struct answer *a, int64_t micros)
+static void slow_note(struct client *c, int64_t micros)
 {
     struct node *n = c->node;
     if (n->slow_micros < 0 || micros < n->slow_micros || !n->slow_max) return;
     struct slow_entry *e = &n->slow[n->slow_count++ % SLOW_ENTRIES];
     buf_deinit(&e->said);
     *e = (struct slow_entry){.id = n->slow_id++, .at_ms = n->wall_ms, .micros = micros};
-    e->said = buf_copy(bytes_of(c->said.data + a->said_at, a->said_size));
-    if (!a->said_size && a->command) buf_blob(&e->said, bytes_str(a->command->name));
+    client_put_words(c, &e->said);
     snprintf(e->client, sizeof e->client, "%s", c->conn->peer);
     memcpy(e->client_name, c->name, sizeof e->client_name);
 }
@@ -94,8 +93,7 @@ void usage_note(struct client *c, const struct answer *a, struct bytes reply)
         u->failed += error;
         u->bucket[bucket_of(micros)]++;
     }
-    slow_note(c, a, (int64_t)micros);
-    if (c->answer_count == 1) buf_clear(&c->said);
+    slow_note(c, (int64_t)micros);
 }
 
 void usage_clear(struct node *n)

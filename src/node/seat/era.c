@@ -37,6 +37,7 @@ void group_era_end(struct group *g)
     g->reads_this_turn = false;
     g->successor = 0;
     g->era++;
+    g->node->eras_ended++;
     watch_clear(&g->watch);
     seat_wake_all(g);
     txn_era_end(g);

@@ -5,6 +5,7 @@
 #include "redis/content.h"
 #include "redis/cut.h"
 #include "redis/job.h"
+#include "redis/multi.h"
 #include "redis/once.h"
 #include "redis/script.h"
 #include "redis/txn.h"
@@ -117,16 +118,17 @@ void seat_reply_failed(struct reply *out)
     reply_error(out, "IOERR the storage engine of the leader failed to read; see its log");
 }
 
-/* Is it a script's own doing that it was refused? */
+/* What follows from it. RAN_DONE: an error is the answer. Coordinators try again by themselves. */
 static enum ran refusal(const struct view *v, const struct run *run)
 {
     const struct command *cmd = run->command;
-    const struct cmd_args *a = run->args;
     if (v->refused == VIEW_LOCKED) return RAN_LOCKED;
     if (v->refused == VIEW_WAITS) return RAN_WAITS;
     if (v->refused == VIEW_LONG) return seat_may_read_away(cmd) ? RAN_LONG : RAN_DONE;
     if (v->refused == VIEW_REPLY_TOO_LARGE && run->room < REPLY_MAX) return RAN_LARGE;
-    return v->refused == VIEW_FOREIGN && script_roams(cmd, a) ? RAN_FOREIGN : RAN_DONE;
+    if (!multi_takes(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE) return RAN_DONE;
+    if (v->refused == VIEW_LATER || v->refused == VIEW_SEALED) return RAN_LATER;
+    return v->refused == VIEW_FOREIGN ? RAN_FOREIGN : RAN_DONE;
 }
 
 static void note_written(struct group *g, struct bytes keys)
@@ -180,7 +182,7 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     enum ran why = result == SHARD_REFUSED ? refusal(&n->view, &run) : RAN_DONE;
     n->reply_wanted = run.wanted;
     if (why != RAN_DONE) return why;
-    if (result == SHARD_FAILED && rebuild_unread(g)) return RAN_UNREAD;
+    if (result == SHARD_FAILED && rebuild_unread(g)) return RAN_LATER;
     if (result == SHARD_FAILED) seat_reply_failed(&reply);
     if (result == SHARD_REFUSED) seat_reply_refused(&reply, &n->view, g->shard->effects_max);
     uint64_t upto = result == SHARD_DONE ? g->shard->upto : 0;

@@ -171,9 +171,9 @@ enum ran {
     RAN_DONE,
     RAN_MISSED,  /* the node's view says what to fetch */
     RAN_LOCKED,  /* a script came to a key that a transaction has; again later */
-    RAN_FOREIGN, /* a script came to a key that is not the group's */
+    RAN_FOREIGN, /* it came to a key that is not the group's */
     RAN_LARGE,   /* the reply takes node->reply_wanted bytes, more than there is room for */
-    RAN_UNREAD,  /* the store here cannot be read: another replica is about to lead */
+    RAN_LATER,   /* a split is under way; or the store cannot be read, and another will lead */
     RAN_LONG,    /* a read that takes long: away.c has it done */
     RAN_WAITS,   /* nothing is there for it yet (block.c) */
 };
