@@ -26,6 +26,7 @@ jemalloc = dependency('jemalloc')
 luajit = dependency('luajit')
 seccomp = dependency('libseccomp')
 lzf = dependency('liblzf')
+crypto = dependency('libcrypto')
 libm = cc.find_library('m')
 
 # Each module is a static library; a module may use those above it here (docs/ARCHITECTURE.md, layers).

@@ -349,4 +349,11 @@ static inline void io_turns(struct io *io, struct io_turns *out)
     if (io->ops->turns) io->ops->turns(io, out);
 }
 
+/* Of "host:port", the host in numbers. */
+static inline bool io_is_loopback(const char *address)
+{
+    struct bytes a = bytes_str(address);
+    return bytes_begins(a, "127.") || bytes_begins(a, "[::1]:");
+}
+
 #endif

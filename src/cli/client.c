@@ -15,6 +15,7 @@
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -178,6 +179,24 @@ static int socket_connect(const struct addrinfo *to, uint64_t deadline_ms)
     return fd;
 }
 
+static const char *client_password(void)
+{
+    const char *password = getenv("SYNOD_PASSWORD");
+    return password && *password ? password : NULL;
+}
+
+static bool authenticate(struct client *c, const char *address, char *error, size_t error_size)
+{
+    client_append(c, 3,
+                  (struct bytes[]){BYTES("AUTH"), BYTES("default"), bytes_str(client_password())});
+    const struct client_reply *r = client_wait(c);
+    if (client_reply_is(r, CLIENT_STATUS, "OK")) return true;
+    struct bytes why = r ? r->text : bytes_str(c->error);
+    snprintf(error, error_size, "%s does not take SYNOD_PASSWORD: %.*s", address, (int)why.size,
+             (const char *)why.data);
+    return false;
+}
+
 struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
                               size_t error_size)
 {
@@ -207,7 +226,9 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
     struct client *c = mem_zalloc(sizeof *c);
     c->fd = fd;
     c->timeout_ms = timeout_ms;
-    return c;
+    if (!client_password() || authenticate(c, address, error, error_size)) return c;
+    client_free(c);
+    return NULL;
 }
 
 void client_free(struct client *c)
@@ -337,6 +358,8 @@ int client_next(struct client *c, const struct client_reply **out)
         client_parse(bytes_of(c->in.data + c->taken, c->in.size - c->taken), &c->reply, &c->arrays);
     if (used < 0) client_failed(c, "the server does not speak RESP");
     if (used <= 0) return (int)used;
+    if (client_reply_failed(&c->reply, "NOAUTH"))
+        return client_failed(c, "it wants a password: give it in SYNOD_PASSWORD"), -1;
     c->taken += (size_t)used;
     *out = &c->reply;
     return 1;

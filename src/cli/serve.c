@@ -5,6 +5,7 @@
 #include "node/node.h"
 #include "store/engine.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <jemalloc/jemalloc.h>
 #include <signal.h>
@@ -17,6 +18,8 @@
 #include <unistd.h>
 
 #define CACHE_MIN     (32u << 20)
+#define SECRET_MIN    16 /* bytes */
+#define SECRET_MAX    1024
 #define JOB_SLOTS_MAX 8
 #define CLIENTS_MAX   10000u
 #define FILES_OWN     512u /* descriptors that are not clients': sorted files, log, peers */
@@ -37,7 +40,10 @@ struct server {
     struct engine *engine;
     struct node *node;
     struct io_client inner; /* the node's turn, which ours wraps */
-    char log[4096];         /* the file that standard output was at the start; empty: none */
+    uint8_t secret[SECRET_MAX + 1];
+    size_t secret_size;
+    char bind_peer[OPTION_ADDRESS_MAX];
+    char log[4096]; /* the file that standard output was at the start; empty: none */
 };
 
 static void log_line(void *ctx, const char *line)
@@ -197,6 +203,49 @@ static size_t cache_of(uint64_t memory)
     return part > CACHE_MIN ? part : CACHE_MIN;
 }
 
+/* All of the file, but for the ends of lines behind it. */
+static int secret_read(struct server *s, const char *path)
+{
+    FILE *f = fopen(path, "re");
+    if (!f) return cli_fail("cannot read --secret-file %s: %s", path, strerror(errno));
+    size_t size = fread(s->secret, 1, sizeof s->secret, f);
+    fclose(f);
+    while (size && size <= SECRET_MAX &&
+           (s->secret[size - 1] == '\n' || s->secret[size - 1] == '\r'))
+        size--;
+    s->secret_size = size;
+    if (size >= SECRET_MIN && size <= SECRET_MAX) return EXIT_DONE;
+    return cli_fail(
+        "a secret has %d to %d bytes; make one by: head -c 32 /dev/urandom | base64 > %s",
+        SECRET_MIN, SECRET_MAX, path);
+}
+
+/* Whoever is let in at the peer port may read and write everything. */
+static int peer_port_settle(struct server *s, const struct server_options *o)
+{
+    strcpy(s->bind_peer, o->bind_peer);
+    if (s->secret_size) return EXIT_DONE;
+    if (!o->protected_mode && !io_is_loopback(o->bind_peer)) {
+        log_line(NULL, "no --secret-file, and --protected-mode no: whoever reaches the peer port "
+                       "may read and write everything");
+        return EXIT_DONE;
+    }
+    if (!io_is_loopback(o->bind_peer)) {
+        if ((o->found_count > 1 || *o->join) && !io_is_loopback(o->peer))
+            return cli_fail("other machines are let in at %s only with --secret-file FILE, the "
+                            "same on all nodes (head -c 32 /dev/urandom | base64 > FILE); or, on a "
+                            "network that you trust, with --protected-mode no",
+                            o->peer);
+        snprintf(s->bind_peer, sizeof s->bind_peer, "127.0.0.1%s", strrchr(o->bind_peer, ':'));
+        log_line(NULL, "no --secret-file: the peer port listens on loopback only, so nodes of "
+                       "other machines cannot reach it");
+    } else if (o->password) {
+        log_line(NULL,
+                 "no --secret-file: who is on this machine needs no password at the peer port");
+    }
+    return EXIT_DONE;
+}
+
 static bool server_open(struct server *s, const struct server_options *o, char *error,
                         size_t error_size)
 {
@@ -227,7 +276,10 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     struct node_config config = {.listen = o->listen,
                                  .peer = o->peer,
                                  .bind_client = o->bind_listen,
-                                 .bind_peer = o->bind_peer,
+                                 .bind_peer = s->bind_peer,
+                                 .secret = bytes_of(s->secret, s->secret_size),
+                                 .password = o->password,
+                                 .protected_mode = o->protected_mode,
                                  .http = o->http,
                                  .zone = o->zone,
                                  .join = *o->join ? o->join : NULL,
@@ -269,6 +321,9 @@ int server_run(const struct server_options *options)
     sigaction(SIGHUP, &act, NULL);
     log_find(&s);
     signal(SIGPIPE, SIG_IGN);
+    int status = options->secret_file ? secret_read(&s, options->secret_file) : EXIT_DONE;
+    if (status == EXIT_DONE) status = peer_port_settle(&s, options);
+    if (status != EXIT_DONE) return status;
     if (!server_open(&s, options, error, sizeof error)) return cli_fail("%s", error);
 
     s.inner = host_io(s.host)->client;

@@ -10,6 +10,7 @@
 static const char *const io_words[] = {"auto", "uring", "epoll", NULL};
 static const char *const read_mode_words[] = {"lease", "quorum", NULL};
 static const char *const log_level_words[] = {"error", "warn", "info", "debug", NULL};
+static const char *const no_yes[] = {"no", "yes", NULL};
 static const char *const redirect_words[] = {"forward", "moved", NULL};
 
 static const char usage[] = "usage: synod server --data DIR [options]\n"
@@ -97,7 +98,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
 {
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
     int io = SERVER_IO_AUTO, read_mode = SERVER_READ_LEASE, log_level = SERVER_LOG_INFO,
-        redirect = 0;
+        redirect = 0, protected_mode = 1;
     uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300, memory = 0, log_segment = 64;
     const char *found = NULL;
     char announce[OPTION_ADDRESS_MAX] = "";
@@ -118,6 +119,12 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
          .help = "found a cluster of these peer addresses"},
         {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT",
          .help = "join the cluster of this peer address"},
+        {"requirepass", OPTION_TEXT, &o->password, .value = "PASSWORD",
+         .help = "that clients must give; better in --config, where ps does not show it"},
+        {"secret-file", OPTION_TEXT, &o->secret_file, .value = "FILE",
+         .help = "what nodes prove to each other; the same on all"},
+        {"protected-mode", OPTION_CHOICE, &protected_mode, .words = no_yes, .value = "yes|no",
+         .help = "without password or secret, be there for this machine only (yes)"},
         {"witness", OPTION_FLAG, &o->witness,
          .help = "with --join: hold votes and a log, and no data"},
         {"restored", OPTION_FLAG, &o->restored,
@@ -160,5 +167,6 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     o->read_mode = (enum server_read_mode)read_mode;
     o->log_level = (enum server_log_level)log_level;
     o->redirect = redirect == 1;
+    o->protected_mode = protected_mode;
     return server_options_finish(o, argv[0], found, announce, replicas);
 }

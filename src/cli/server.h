@@ -44,7 +44,9 @@ struct server_options {
     enum server_read_mode read_mode;
     enum server_log_level log_level;
     const char *fault; /* for tests: a fault of the host (host/host.h); NULL: none */
-    bool witness;      /* with join: votes and a log, no data */
+    const char *password, *secret_file; /* NULL: none */
+    bool protected_mode;
+    bool witness;  /* with join: votes and a log, no data */
     bool restored; /* the disks of all nodes were set back to copies: no node is refused for it */
     bool redirect; /* answer -MOVED instead of forwarding */
 };

@@ -1,16 +1,16 @@
 # Rooms, each using only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
 node_rooms = {
-  'wire': ['bulk', 'identity', 'value', 'wire'],
+  'wire': ['bulk', 'identity', 'proof', 'value', 'wire'],
   'core': ['budget', 'clock', 'core', 'peer'],
   'seat': ['agree', 'check', 'cut_leader', 'era', 'expire', 'flush', 'group', 'keep', 'keys', 'life', 'members', 'pin', 'rebuild',
     'run', 'scrub', 'trace', 'txn_leader', 'txn_replica'],
   'call': ['ahead', 'away', 'call', 'line', 'park', 'request', 'room', 'route', 'spread', 'wait'],
   'coord': ['cut', 'read_ahead', 'session', 'stream', 'txn', 'txn_eval', 'txn_forget', 'txn_list', 'txn_plan', 'txn_recover',
     'txn_status', 'txn_trace'],
-  'fleet': ['driver', 'found', 'health', 'join', 'merge', 'past', 'peers', 'reconcile', 'recover', 'replica', 'ring', 'transfer'],
+  'fleet': ['door', 'driver', 'found', 'health', 'join', 'merge', 'past', 'peers', 'reconcile', 'recover', 'replica', 'ring', 'transfer'],
   'work': ['job_check', 'job_effects', 'job_fetch', 'job_gather', 'job_output', 'job_owner', 'job_ranges', 'job_stage',
     'job_step', 'job_task', 'job_wire'],
-  'front': ['block', 'client', 'client_admin', 'cluster', 'dispatch', 'info', 'job_command', 'local', 'multi', 'once', 'restore',
+  'front': ['auth', 'block', 'client', 'client_admin', 'cluster', 'dispatch', 'info', 'job_command', 'local', 'multi', 'once', 'restore',
     'script', 'send', 'settings', 'snapshot', 'status', 'usage'],
 }
 node_sources = ['node.c', 'turn.c']
@@ -19,6 +19,6 @@ foreach room, names : node_rooms
     node_sources += room / name + '.c'
   endforeach
 endforeach
-node_needs = [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson]
+node_needs = [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson, crypto]
 node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_needs)
 node_dep = declare_dependency(link_with: node_lib, dependencies: node_needs)

@@ -175,6 +175,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->blocked);
     list_init(&n->learns);
     list_init(&n->askers);
+    list_init(&n->door.visitors);
+    if (config->password) n->password = buf_copy(bytes_str(config->password));
     list_init(&n->traces);
     list_init(&n->txns);
     list_init(&n->cuts);
@@ -252,6 +254,7 @@ void node_free(struct node *n)
     job_calls_free(n);
     jobs_free(n);
     past_free(n);
+    door_free(n);
     join_free(n);
     join_free_askers(n);
     peers_free(n);
@@ -275,6 +278,7 @@ void node_free(struct node *n)
     view_deinit(&n->view);
     script_deinit(n);
     scrub_free(n);
+    buf_deinit(&n->password);
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);
     trace_use(NULL);

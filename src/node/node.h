@@ -14,10 +14,11 @@
 #include "paxos/paxos.h"
 #include "store/engine.h"
 
-#define NODE_NODES_MAX  63 /* as RING_NODES_MAX */
-#define NODE_FOUND_MAX  16 /* nodes that found a cluster */
-#define NODE_GROUPS_MAX 16384
-#define NODE_JOB_TURNS  8 /* attempts more than job_slots, one each for jobs that have none here */
+#define NODE_NODES_MAX    63 /* as RING_NODES_MAX */
+#define NODE_FOUND_MAX    16 /* nodes that found a cluster */
+#define NODE_GROUPS_MAX   16384
+#define NODE_PASSWORD_MAX 512 /* bytes */
+#define NODE_JOB_TURNS    8 /* attempts more than job_slots, one each for jobs that have none here */
 
 enum node_read_mode { NODE_READ_LEASE, NODE_READ_QUORUM };
 
@@ -51,6 +52,9 @@ struct node_config {
     uint32_t grace_ms; /* at founding; how long a silent node keeps its place; 0: 5 minutes */
     uint8_t read_mode; /* enum node_read_mode */
     bool redirect;     /* answer -MOVED for keys that are led elsewhere, instead of forwarding */
+    struct bytes secret; /* that nodes prove to each other; borrowed until node_free; empty: none */
+    const char *password;       /* of clients (requirepass); may be NULL */
+    bool protected_mode;        /* without a password only clients on this machine are served */
     struct engine *engine;      /* opened by the caller, closed by it after node_free */
     uint64_t log_segment_bytes; /* 0: 64 MiB */
     uint64_t log_quota_bytes;   /* 0: 1 GiB */

@@ -80,6 +80,7 @@ static struct names flag_names(const struct command *c)
     name_if(&n, c->awaits, "blocking");
     name_if(&n, c->flags & CMD_LOADING, "loading");
     name_if(&n, c->flags & CMD_FAST, "fast");
+    name_if(&n, c->flags & CMD_NOAUTH, "no_auth");
     name_if(&n, moves_keys(c), "movablekeys");
     return n;
 }

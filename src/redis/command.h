@@ -44,6 +44,7 @@ enum cmd_flag {
     CMD_JOINED = 1 << 21,    /* a local one that asks groups: not before the node has a cluster */
     CMD_NOPAUSE = 1 << 22,   /* CLIENT PAUSE does not hold it back */
     CMD_LIBRARY = 1 << 23,   /* about libraries of functions */
+    CMD_NOAUTH = 1 << 24,    /* for who has not given the password yet */
 };
 
 /* The few that a node does something about, beside running them. */

@@ -11,6 +11,7 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
     if (!c || (c->flags & CMD_INTERNAL && g->way != GATE_PEER))
         return command_unknown(a, out), false;
     if (!command_check_arity(c, a, out)) return false;
+    if (g->stranger && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & CMD_JOINED))
         return REFUSE(TEXT_NOT_JOINED);
     return true;

@@ -12,6 +12,7 @@ enum gate_way { GATE_CLIENT, GATE_MULTI, GATE_BEGIN, GATE_PEER };
 struct gate {
     enum gate_way way;
     bool read_only; /* BEGIN READ ONLY */
+    bool stranger;  /* has not given the password */
     bool unjoined;  /* the node knows no groups yet */
 };
 

@@ -50,3 +50,8 @@ test('node_job_task', executable('test_job_task', 'test_job_task.c', 'cluster.c'
 test('node_job_rows', executable('test_job_rows', 'test_job_rows.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka],
   link_args: ['-Wl,--wrap=jobs_slow', '-Wl,--wrap=jobs_look_now']), suite: 'unit', timeout: 180)
+
+foreach name : ['guard']
+  test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'cluster.c', planted, include_directories: test_inc,
+    dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+endforeach

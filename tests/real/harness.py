@@ -192,7 +192,7 @@ class Node:
     def command(self, extra=()):
         how = self.cluster.founding if self.how is None else self.how
         return [*self.prefix, self.cluster.synod, "server", "--data", self.dir, "--listen", f"{self.host}:{self.port}",
-                "--peer", self.peer, *how, "--io", self.cluster.io, "--log-segment", str(self.cluster.log_mib), *self.extra, *extra]
+                "--peer", self.peer, *how, *self.cluster.guard, "--io", self.cluster.io, "--log-segment", str(self.cluster.log_mib), *self.extra, *extra]
 
     def start(self, *extra):
         expect(not self.alive(), f"node {self.number} already runs")
@@ -296,7 +296,10 @@ class Cluster:
         self.dir = directory or os.path.join(env.dir, f"cluster{len(env.clusters)}")
         os.makedirs(self.dir, exist_ok=True)
         self.processes = []
-        if addresses is None:
+        self.guard = []
+        if addresses:  # of other machines
+            self.guard = ["--secret-file", self.secret_file(), "--protected-mode", "no"]
+        else:
             first = free_ports(nodes + spares)
             addresses = [("127.0.0.1", first + i) for i in range(nodes + spares)]
         self.nodes = []
@@ -306,6 +309,12 @@ class Cluster:
         self.founding = ["--found", ",".join(n.peer for n in self.nodes), "--groups", str(groups)]
         self.founding += ["--replicas", str(replicas)] if replicas else []
         env.clusters.append(self)
+
+    def secret_file(self, name="secret"):
+        path = os.path.join(self.dir, name)
+        with open(path, "w", encoding="ascii") as out:
+            print(os.urandom(24).hex(), file=out)
+        return path
 
     def _add(self):
         host, port = self.spares.pop(0)

@@ -23,6 +23,7 @@ if is_variable('synod')
     'once': [],
     'operate': [],
     'job_cli': [],
+    'guard': [],
     'history': is_variable('synod_check') ? ['--check', synod_check] : [],
     'bad_days': ['--clock', clock],
     'cuts': [],

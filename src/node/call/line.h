@@ -56,6 +56,7 @@ struct client {
     uint64_t moved_at;       /* when it was last seen that it reads, or need not */
     uint8_t reply_mode;
     bool readonly, no_evict, no_touch;
+    bool known;          /* it gave the password, or came when there was none */
     bool held_back;      /* its next command waits, for CLIENT PAUSE */
     bool idles;          /* it waited for a key, and will most likely again (block.c) */
     uint32_t lag_max_ms; /* READONLY: how stale a read may be */

@@ -118,6 +118,8 @@ struct node {
     size_t batch_max, effects_max; /* of an entry; what a log segment holds with ease */
     bool advanced; /* something was applied or confirmed since replies were last released */
 
+    struct door door;
+    struct buf password; /* of clients; empty: none */
     struct health health;
     struct node_stats stats;
     uint64_t ops_per_s, ops_at, ops_before; /* commands in the last second */

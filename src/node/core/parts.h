@@ -19,6 +19,12 @@ struct health { /* of the log device, and of the links to others (health.c) */
     uint64_t hears;            /* other nodes */
 };
 
+struct door { /* of the peer port (door.c) */
+    struct list visitors;
+    uint32_t count;
+    uint64_t proofs, warn_at;
+};
+
 struct append_mark { /* which of a group's appends a log record was */
     uint64_t log_lsn, lsn;
     uint64_t position; /* of an entry; 0: something else */

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "node/node.h"
 #include "node/wire/bulk.h"
+#include "node/wire/proof.h"
 #include "node/wire/wire.h"
 
 struct peer {
@@ -13,6 +14,7 @@ struct peer {
     char address[64];         /* as it said last, or */
     char mapped[64];          /* ... its row did */
     struct io_conn *out;      /* dialled by me; carries what I say */
+    struct proof proof;       /* on that */
     bool out_ready;           /* its HELLO came back, at up_since */
     bool out_waits, in_waits; /* a HELLO came on it, and is not on disk yet */
     uint64_t up_since, heard_at;

@@ -15,6 +15,15 @@ struct fleet_hooks {
     void (*report)(struct node *n, struct wire_report *r); /* what the node says of itself */
 };
 
+/* ---- door.c ---- */
+#define TEXT_SECRET "the two nodes do not have the same secret: give all the same --secret-file"
+void door_prove(struct node *n, struct io_conn *c, struct proof *p, bool dials); /* it begins */
+void door_came(struct node *n, struct io_conn *c);
+struct proof *door_proof(const struct node *n, const struct io_conn *c); /* of one that is there */
+void door_refuse(struct node *n, struct io_conn *c);
+void door_left(struct node *n, const struct io_conn *c); /* it is a peer now, or gone */
+void door_free(struct node *n);
+
 /* ---- driver.c ---- */
 void driver_turn(struct node *n);
 void driver_heard(struct node *n, uint16_t node, const struct wire_state *s); /* a leader's row */

@@ -17,6 +17,7 @@
 struct joining {
     struct node *node;
     struct io_conn *conn;
+    struct proof proof;
     const char *at;   /* in the list of those it may ask; NULL: at none yet */
     char through[64]; /* the one that it asks */
     uint64_t dial_at, give_up_at, said_at, began_at;
@@ -89,6 +90,19 @@ static const char *joined(struct node *n, struct bytes payload)
     return NULL;
 }
 
+static void ask_if_proved(struct joining *j)
+{
+    struct node *n = j->node;
+    if (j->proof.state != PROOF_DONE) return;
+    wire_put_join(io_conn_out(j->conn), &(struct wire_join){.disk = n->identity.disk,
+                                                            .capacity = n->config.capacity,
+                                                            .witness = n->identity.witness,
+                                                            .peer = bytes_str(n->peer_address),
+                                                            .client = bytes_str(n->listen),
+                                                            .http = bytes_str(n->http),
+                                                            .zone = bytes_str(n->zone)});
+}
+
 static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
 {
     struct joining *j = ctx;
@@ -101,6 +115,12 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
     size_t size = wire_frame_size(in);
     if (size == 0) return 0;
     bool good = size != SIZE_MAX && wire_open(bytes_of(in.data, size), &type, &payload);
+    if (good && j->proof.state != PROOF_DONE) {
+        proof_step(&j->proof, type, payload, io_conn_out(c));
+        ask_if_proved(j);
+        if (j->proof.state != PROOF_FAILED) return size;
+        type = WIRE_REFUSE, payload = BYTES("ERR " TEXT_SECRET);
+    }
     if (good && type == WIRE_JOINED) failed = joined(n, payload);
     io_conn_close(c, false);
     j->conn = NULL;
@@ -178,13 +198,8 @@ void join_turn(struct node *n)
         return;
     }
     j->give_up_at = n->now + JOIN_WAIT;
-    wire_put_join(io_conn_out(j->conn), &(struct wire_join){.disk = n->identity.disk,
-                                                            .capacity = n->config.capacity,
-                                                            .witness = n->identity.witness,
-                                                            .peer = bytes_str(n->peer_address),
-                                                            .client = bytes_str(n->listen),
-                                                            .http = bytes_str(n->http),
-                                                            .zone = bytes_str(n->zone)});
+    door_prove(n, j->conn, &j->proof, true);
+    ask_if_proved(j);
 }
 
 /* ---- the member that is asked ---- */

@@ -326,6 +326,7 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
 }
 
 static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wire_hello *h);
+static struct peer *out_hello(struct node *n, struct io_conn *c, const struct wire_hello *h);
 
 /* As bulk_take. Who did not say yet who it is sends nothing in pieces. */
 static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, struct bytes *frame,
@@ -338,10 +339,32 @@ static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, str
     return size;
 }
 
-/* Takes whole frames off `in`. hello: called for a HELLO; returns the peer, or NULL to close. */
-static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, struct peer **peer,
-                          struct peer *(*hello)(struct node *, struct io_conn *,
-                                                const struct wire_hello *))
+/* A frame of somebody who has not said yet who it is; a HELLO sets *peer. False: the connection
+ * must be closed. */
+static bool on_greeting(struct node *n, struct io_conn *c, uint8_t type, struct bytes payload,
+                        struct peer **peer)
+{
+    struct peer *dialled = c->user;
+    struct proof *proof = dialled ? &dialled->proof : door_proof(n, c);
+    struct wire_hello h;
+    if (proof->state != PROOF_DONE || type == WIRE_PROOF) {
+        proof_step(proof, type, payload, io_conn_out(c));
+        if (proof->state == PROOF_DONE && dialled) say_hello(n, c, dialled->id);
+        if (proof->state != PROOF_FAILED) return true;
+        dialled ? peer_warn(dialled, TEXT_SECRET, dialled->address) : door_refuse(n, c);
+    } else if (type == WIRE_HELLO && wire_get_hello(payload, &h)) {
+        *peer = (dialled ? out_hello : in_hello)(n, c, &h);
+    } else if (type == WIRE_JOIN && !dialled) {
+        join_on_request(n, c, payload);
+        return true;
+    } else if (type == WIRE_REFUSE && dialled) {
+        on_refuse(n, dialled, payload);
+    }
+    return *peer != NULL;
+}
+
+/* Takes whole frames off `in`; SIZE_MAX: the connection must be closed. */
+static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, struct peer **peer)
 {
     size_t done = 0;
     while (done < in.size && !n->dead) {
@@ -356,21 +379,11 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
         }
         io_doing(n->io, "taking a peer's frame", UINT32_MAX);
         bool good = size != SIZE_MAX && wire_open(frame, &type, &payload);
-        if (!good) n->stats.bad_frames++;
-        if (good && type == WIRE_HELLO && !*peer) {
-            struct wire_hello h;
-            *peer = wire_get_hello(payload, &h) ? hello(n, c, &h) : NULL;
-            good = *peer != NULL;
-        } else if (good && *peer) {
-            good = on_frame(n, *peer, c, type, payload, whole);
-        } else if (good && type == WIRE_JOIN && hello == in_hello) {
-            join_on_request(n, c, payload);
-        } else if (good && type == WIRE_REFUSE && c->user) {
-            on_refuse(n, c->user, payload);
-            good = false;
-        } else {
-            good = false;
-        }
+        if (!good)
+            n->stats.bad_frames++;
+        else
+            good = *peer ? on_frame(n, *peer, c, type, payload, whole)
+                         : on_greeting(n, c, type, payload, peer);
         value_release(whole);
         if (!good) return SIZE_MAX;
         done += size;
@@ -427,6 +440,7 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
         io_conn_close(p->in, false);
     }
     p->in = c;
+    door_left(n, c);
     io_conn_set_user(c, p);
     io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
     p->in_waits = true;
@@ -436,8 +450,9 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
 
 static void in_opened(void *ctx, struct io_conn *c)
 {
-    (void)ctx;
+    node_begin(ctx);
     io_conn_set_limit(c, HELLO_MAX);
+    door_came(ctx, c);
 }
 
 static void in_closed(void *ctx, struct io_conn *c, int error)
@@ -446,6 +461,7 @@ static void in_closed(void *ctx, struct io_conn *c, int error)
     struct peer *p = c->user;
     (void)error;
     node_begin(n);
+    door_left(n, c);
     join_conn_lost(n, c);
     if (!p || p->in != c) return;
     in_lost(p);
@@ -457,7 +473,7 @@ static size_t in_data(void *ctx, struct io_conn *c, struct bytes in)
     struct node *n = ctx;
     struct peer *p = c->user;
     node_begin(n);
-    size_t done = take_frames(n, c, in, &p, in_hello);
+    size_t done = take_frames(n, c, in, &p);
     if (p) p->heard_at = n->now;
     if (done != SIZE_MAX) return done;
     if (!n->dead) {
@@ -522,7 +538,7 @@ static size_t out_data(void *ctx, struct io_conn *c, struct bytes in)
     struct peer *p = ctx, *at = p->out_ready || p->out_waits ? p : NULL;
     struct node *n = p->node;
     node_begin(n);
-    size_t done = take_frames(n, c, in, &at, out_hello);
+    size_t done = take_frames(n, c, in, &at);
     if (done != SIZE_MAX) return done;
     if (!n->dead) {
         io_conn_close(c, false);
@@ -582,7 +598,8 @@ static void dial(struct peer *p)
     }
     io_conn_set_user(p->out, p);
     p->dial_at = n->now + 1000 * MS; /* a connect that hangs is given up (below) */
-    say_hello(n, p->out, p->id);
+    door_prove(n, p->out, &p->proof, true);
+    if (p->proof.state == PROOF_DONE) say_hello(n, p->out, p->id);
 }
 
 /* ---- the turn ---- */

@@ -15,7 +15,8 @@
 
 #define ANSWER_DEADLINE    (10000 * MS)
 #define CLIENT_ASKED_MAX   (64u << 20)
-#define REQUEST_LARGE      (1u << 20) /* of one that is not here in full */
+#define REQUEST_LARGE      (1u << 20)  /* of one that is not here in full */
+#define STRANGER_MAX       (16u << 10) /* bytes of a request before AUTH */
 #define CLIENT_STUCK       (10000 * MS)
 #define CLIENTS_LOOK_EVERY (1000 * MS)
 #define TURN_COMMANDS      4096 /* of all clients; then those that have more give way to others, */
@@ -115,9 +116,10 @@ static void client_opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
     node_begin(n);
-    if (n->client_count >= n->config.clients_max) {
+    const char *refusal = auth_refusal(n, conn);
+    if (refusal) {
         n->stats.rejected++;
-        buf_append_bytes(io_conn_out(conn), BYTES("-ERR max number of clients reached\r\n"));
+        reply_error(&(struct reply){io_conn_out(conn), 2}, refusal);
         io_conn_close(conn, true);
         return;
     }
@@ -126,6 +128,7 @@ static void client_opened(void *ctx, struct io_conn *conn)
     c->conn = conn;
     c->id = ++n->client_id;
     c->version = 2;
+    c->known = !n->password.size;
     c->created_at = c->active_at = n->now;
     c->created_ms = n->wall_ms;
     list_push(&n->clients, &c->link);
@@ -134,7 +137,6 @@ static void client_opened(void *ctx, struct io_conn *conn)
     n->stats.connections++;
     io_conn_set_user(conn, c);
     io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
-    io_conn_set_keep(conn, CLIENT_ASKED_MAX);
 }
 
 void client_end(struct client *c)
@@ -167,6 +169,18 @@ static void last_error(struct client *c, const char *kind, const char *text)
     c->reply_mode = CLIENT_REPLY_ON;
     client_answer(c, HOLD_NONE, before);
     c->closing = true;
+}
+
+/* size: what resp_parse made of the `left` bytes. True: the client is told why it is closed. */
+static bool is_cut_off(struct client *c, int64_t size, size_t left)
+{
+    if (size < 0)
+        last_error(c, "ERR ", c->args.error);
+    else if (auth_is_stranger(c) && (size ? (size_t)size : left) > STRANGER_MAX)
+        last_error(c, "ERR ", "Protocol error: unauthenticated request of more than 16 KiB");
+    else if (size == 0 && left > REQUEST_LARGE && !budget_left(c->node))
+        last_error(c, "", TEXT_MEMORY);
+    return c->closing;
 }
 
 /* What it has asked comes again in the next turn. */
@@ -213,9 +227,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
             break;
         }
         int64_t size = resp_parse(&c->args, bytes_of(in.data + done, in.size - done));
-        bool large = size == 0 && in.size - done > REQUEST_LARGE;
-        if (size < 0 || (large && !budget_left(n))) {
-            last_error(c, size < 0 ? "ERR " : "", size < 0 ? c->args.error : TEXT_MEMORY);
+        if (is_cut_off(c, size, in.size - done)) {
             done = in.size;
             break;
         }
@@ -227,6 +239,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     }
     c->in_bytes += done;
     n->stats.net_in += done;
+    io_conn_set_keep(conn, auth_is_stranger(c) ? 0 : CLIENT_ASKED_MAX);
     if (c->closing &&
         c->answer_count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
         client_end(c);

@@ -25,7 +25,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
                         struct reply *out)
 {
     struct node *n = c->node;
-    struct gate gate = {.unjoined = !n->group_count};
+    struct gate gate = {.stranger = auth_is_stranger(c), .unjoined = !n->group_count};
     if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
     if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
     if (!gate_admits(&gate, cmd, a, out)) return false;

@@ -20,6 +20,16 @@ enum script_resolved {
     SCRIPT_ANSWERED /* an error */
 };
 
+/* ---- auth.c ---- */
+static inline bool auth_is_stranger(const struct client *c)
+{
+    return !c->known && c->node->password.size;
+}
+/* False: `out` has the error, and the client is who it was. */
+bool auth_check(struct client *c, struct bytes user, struct bytes password, struct reply *out);
+/* Why a new connection is not served, as an error; NULL: it is. */
+const char *auth_refusal(const struct node *n, const struct io_conn *conn);
+
 /* ---- block.c ---- */
 /* Ends it as if its time were over, or with this error. False: it does not wait. */
 bool block_end(struct client *c, const char *error);

@@ -47,6 +47,7 @@ static void local_reset(struct local *l)
     c->version = l->out->version = 2;
     c->reply_mode = CLIENT_REPLY_ON;
     c->name[0] = 0;
+    c->known = !l->n->password.size;
     c->readonly = c->no_evict = c->no_touch = false;
     multi_free(c);
     session_free(c);
@@ -117,23 +118,16 @@ static void local_select(struct local *l)
     l->c->closing = true;
 }
 
-/* The default user has no password: any is as good as none, as in Redis with nopass. */
-static bool is_default_user(struct local *l, struct bytes user)
-{
-    if (bytes_equal(user, BYTES("default"))) return true;
-    reply_error(l->out, "WRONGPASS invalid username-password pair or user is disabled.");
-    return false;
-}
-
 static void local_auth(struct local *l)
 {
     if (l->a->count > 3)
         reply_error(l->out, ERR_SYNTAX);
-    else if (l->a->count == 3 && is_default_user(l, l->a->v[1]))
-        reply_ok(l->out);
-    else if (l->a->count == 2)
+    else if (l->a->count == 2 && !l->n->password.size)
         reply_error(l->out, "ERR AUTH <password> called without any password configured for the "
                             "default user. Are you sure your configuration is correct?");
+    else if (auth_check(l->c, l->a->count == 3 ? l->a->v[1] : BYTES("default"),
+                        l->a->v[l->a->count - 1], l->out))
+        reply_ok(l->out);
 }
 
 static void local_hello(struct local *l)
@@ -160,7 +154,7 @@ static void local_hello(struct local *l)
         if (arg_is(l, i, "setname") && i + 1 < l->a->count) {
             name = l->a->v[++i];
         } else if (arg_is(l, i, "auth") && i + 2 < l->a->count) {
-            if (!is_default_user(l, l->a->v[i + 1])) return;
+            if (!auth_check(c, l->a->v[i + 1], l->a->v[i + 2], l->out)) return;
             i += 2;
         } else {
             reply_errorf(l->out, "ERR Syntax error in HELLO option '%.*s'",
@@ -168,6 +162,11 @@ static void local_hello(struct local *l)
                          (const char *)l->a->v[i].data);
             return;
         }
+    }
+    if (auth_is_stranger(c)) {
+        reply_error(l->out, "NOAUTH HELLO must be called with the client already authenticated, or "
+                            "with AUTH <user> <pass> behind its version");
+        return;
     }
     if (name.size >= sizeof c->name || !word_is_plain(name)) {
         reply_error(l->out,

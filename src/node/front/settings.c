@@ -179,6 +179,32 @@ static bool set_script_time(struct node *n, struct bytes value)
     return true;
 }
 
+static void get_password(struct node *n, struct buf *out)
+{
+    buf_append_bytes(out, buf_bytes(&n->password));
+}
+
+static bool set_password(struct node *n, struct bytes value)
+{
+    if (value.size > NODE_PASSWORD_MAX) return false;
+    buf_clear(&n->password);
+    buf_append_bytes(&n->password, value);
+    return true;
+}
+
+static void get_protected(struct node *n, struct buf *out)
+{
+    (n->config.protected_mode ? get_yes : get_no)(n, out);
+}
+
+static bool set_protected(struct node *n, struct bytes value)
+{
+    bool yes = bytes_equal_nocase(value, "yes");
+    if (!yes && !bytes_equal_nocase(value, "no")) return false;
+    n->config.protected_mode = yes;
+    return true;
+}
+
 static void get_bulk(struct node *n, struct buf *out)
 {
     (void)n;
@@ -198,9 +224,10 @@ static const struct setting settings[] = {
     {"maxmemory-policy", get_policy, NULL},
     {"node-memory", get_budget, set_budget},
     {"port", get_port, NULL},
+    {"protected-mode", get_protected, set_protected},
     {"proto-max-bulk-len", get_bulk, NULL},
     {"read-mode", get_read_mode, set_read_mode},
-    {"requirepass", get_empty, NULL},
+    {"requirepass", get_password, set_password},
     {"slowlog-log-slower-than", get_slow, set_slow},
     {"slowlog-max-len", get_slow_max, set_slow_max},
     {"snapshot-rate", get_snapshot_rate, set_snapshot_rate},

@@ -41,6 +41,7 @@ enum wire_type {
     WIRE_SNAP_ACK, /* what the receiver has of it */
     WIRE_JOB,      /* of jobs: a job_msg (node/work/job.h) */
     WIRE_PIECE,    /* of a large frame: where it belongs, bytes (node/wire/bulk.h) */
+    WIRE_PROOF,    /* of the secret, if there is one, before HELLO or JOIN (proof.h) */
 };
 
 #define WIRE_PIECE_HEAD                                                                            \

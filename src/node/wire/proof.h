@@ -1,0 +1,35 @@
+/* Two nodes prove to each other that they have the cluster's secret, without sending it: challenge
+ * and response with HMAC-SHA256, as in ISO/IEC 9798-4. Four frames WIRE_PROOF come before all else
+ * on a connection:
+ *
+ *   who dials: its challenge:32      who listens: its own:32
+ *   who dials: HMAC('d', both)       who listens, if that was right: HMAC('l', both)
+ *
+ * So a stranger who dials gets nothing to guess the secret by, and no proof serves twice or the
+ * other way round. What follows is neither hidden nor signed: that takes TLS. */
+#ifndef SYNOD_NODE_WIRE_PROOF_H
+#define SYNOD_NODE_WIRE_PROOF_H
+
+#include "base/buf.h"
+
+#define PROOF_SIZE 32
+
+enum proof_state { PROOF_FAILED, PROOF_CHALLENGE, PROOF_RESPONSE, PROOF_DONE }; /* it awaits */
+
+struct proof {
+    enum proof_state state;
+    bool dials;
+    struct bytes secret;              /* borrowed for as long as this is used */
+    uint8_t challenge[2][PROOF_SIZE]; /* [dials] */
+};
+
+/* Without a secret it is DONE at once. `fresh` has never been given before, by any node of the
+ * cluster; it need not be secret. Frames to be sent are appended to `out`. */
+void proof_begin(struct proof *p, struct bytes secret, bool dials, const uint64_t fresh[4],
+                 struct buf *out);
+/* The next frame of the other end. */
+void proof_step(struct proof *p, uint8_t type, struct bytes payload, struct buf *out);
+/* In a time that tells nothing of where they differ. */
+bool proof_same(struct bytes a, struct bytes b);
+
+#endif

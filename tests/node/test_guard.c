@@ -1,0 +1,99 @@
+/* Passwords of clients, and the secret of nodes. */
+#include "cluster.h"
+#include "node/wire/proof.h"
+#include "node/wire/wire.h"
+
+#define NOAUTH    "-NOAUTH Authentication required.\r\n"
+#define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled.\r\n"
+
+static void try_as_stranger(void *ctx, const struct command *cmd)
+{
+    static const char *const ways[] = {"", "TRACE", "IDEMPOTENT t"};
+    int more = abs(cmd->arity) - (cmd->parent ? 2 : 1);
+    if (command_children(cmd, try_as_stranger, ctx)) return;
+    for (int i = cmd->flags & CMD_NOAUTH ? 1 : 0; i < 3; i++) {
+        client_say(ctx, "%s %s %s%.*s", ways[i], cmd->parent ? cmd->parent : "", cmd->name,
+                   2 * more, " 1 1 1 1 1 1 1 1 1 1");
+        client_expect(ctx, NOAUTH);
+    }
+}
+
+TEST(a_stranger_is_refused_every_command_of_the_table)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 1, 2, 1);
+    struct client *admin = client_open(&c, 0);
+    client_says(admin, "CONFIG SET requirepass sesame", "+OK\r\n");
+    struct client *k = client_open(&c, 0);
+    assert_true(command_children(NULL, try_as_stranger, k) > 200);
+    client_say(k, "HELLO 3");
+    assert_true(bytes_begins(client_reply(k, &reply), "-NOAUTH"));
+    client_says(k, "AUTH sesam\r\nAUTH other sesame\r\nHELLO 3 AUTH default \"\"\r\nPING",
+                WRONGPASS WRONGPASS WRONGPASS NOAUTH);
+    client_says(k, "AUTH sesame\r\nDBSIZE\r\nRESET\r\nDBSIZE", "+OK\r\n:0\r\n+RESET\r\n" NOAUTH);
+    client_says(admin, "PING", "+PONG\r\n"); /* it was there before */
+
+    client_say(k, "*2\r\n$4\r\nAUTH\r\n$1000000");
+    for (int i = 0; i < 20; i++) client_say(k, "%01000d", 0);
+    client_expect(k, "-ERR Protocol error: unauthenticated");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* Gives the frames in `in` to p. */
+static void hear(struct proof *p, struct bytes in, struct buf *out)
+{
+    struct bytes payload;
+    uint8_t type;
+    for (size_t size; (size = wire_frame_size(in)); in = bytes_of(in.data + size, in.size - size)) {
+        assert_true(wire_open(bytes_of(in.data, size), &type, &payload));
+        proof_step(p, type, payload, out);
+    }
+}
+
+TEST(a_proof_is_good_for_one_secret_one_connection_and_one_direction)
+{
+    enum { FRAME = WIRE_HEAD + PROOF_SIZE };
+    struct bytes secret = BYTES("sixteen letters!");
+    struct buf dialled = {0}, answered = {0}, other = {0};
+    struct proof a, b, x;
+    proof_begin(&a, secret, true, (uint64_t[4]){1}, &dialled);
+    proof_begin(&b, secret, false, (uint64_t[4]){2}, &answered);
+    for (size_t at = 0; at < 2 * FRAME; at += FRAME) {
+        hear(&b, bytes_of(dialled.data + at, FRAME), &answered);
+        x = a;
+        hear(&a, bytes_of(answered.data + at, FRAME), &dialled);
+    }
+    assert_true(a.state == PROOF_DONE && b.state == PROOF_DONE);
+    hear(&x, bytes_of(dialled.data + FRAME, FRAME), &other); /* its own response */
+    assert_int_equal(x.state, PROOF_FAILED);
+    for (uint64_t fresh = 2; fresh <= 3; fresh++) {
+        buf_clear(&other);
+        proof_begin(&x, fresh == 2 ? BYTES("sixteen letters?") : secret, false,
+                    (uint64_t[4]){fresh}, &other);
+        hear(&x, buf_bytes(&dialled), &other);
+        assert_int_equal(x.state, PROOF_FAILED);
+        assert_int_equal(other.size, FRAME); /* a challenge, and no response */
+    }
+    buf_deinit(&dialled), buf_deinit(&answered), buf_deinit(&other);
+}
+
+TEST(a_member_with_another_secret_gets_nothing_and_ends_nobody)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
+    for (uint32_t i = 0; i < 3; i++) {
+        c.member[i].config.secret = i ? BYTES("today's") : BYTES("yesterday's");
+        cluster_start(&c, i);
+    }
+    client_says(client_open(&c, 1), "SET a 1", "+OK\r\n");
+    struct client *k = client_open(&c, 0);
+    client_say(k, "GET a");
+    cluster_run(&c, 11000);
+    client_expect(k, "-CLUSTERDOWN");
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
