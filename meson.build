@@ -23,6 +23,7 @@ if not rocksdb.found()
 endif
 jansson = dependency('jansson')
 jemalloc = dependency('jemalloc')
+lua = dependency('lua5.1', 'lua-5.1', 'lua51')
 luajit = dependency('luajit')
 seccomp = dependency('libseccomp')
 lzf = dependency('liblzf')

@@ -3,11 +3,17 @@ job_lib = static_library('synod_job', 'job_state.c', 'job_plan.c', 'msg_record.c
   dependencies: [base_dep])
 job_dep = declare_dependency(link_with: job_lib, dependencies: [base_dep])
 
+# LuaJIT under other names: its own are those of the Lua that runs scripts.
+luajit_renamed = custom_target('luajit_renamed',
+  input: luajit.get_variable('libdir') / 'libluajit-5.1.a', output: ['libluajit_renamed.a', 'luajit_names.h'],
+  command: [find_program('rename-luajit'), find_program('nm'), find_program('objcopy'), '@INPUT@', '@OUTPUT@'])
+
 # What a task does with its records: the built-in queries, and users' Lua.
 task_lib = static_library('synod_task', 'aggregate.c', 'agg_numbers.c', 'agg_distinct.c', 'agg_quantiles.c', 'agg_histogram.c',
-  'agg_group.c', 'agg_rows.c', 'keytab.c', 'sorter.c', 'task_value.c', 'lua_sandbox.c', 'lua_task.c', 'task_run.c',
-  include_directories: inc, dependencies: [job_dep, luajit, libm])
-task_dep = declare_dependency(link_with: task_lib, dependencies: [job_dep, luajit, libm])
+  'agg_group.c', 'agg_rows.c', 'keytab.c', 'sorter.c', 'task_value.c', 'lua_sandbox.c', 'lua_task.c', 'task_run.c', luajit_renamed[1],
+  c_args: ['-include', luajit_renamed[1].full_path()], link_with: luajit_renamed[0],
+  include_directories: inc, dependencies: [job_dep, luajit.partial_dependency(compile_args: true), libm])
+task_dep = declare_dependency(link_with: task_lib, dependencies: [job_dep, libm, cc.find_library('dl')])
 
 # The process that runs a task, and its parent's side.
 worker_lib = static_library('synod_worker', 'worker.c', 'nursery.c', 'worker_main.c', 'worker_sandbox.c', 'undump.c', 'engine.c', 'output.c', include_directories: inc,

@@ -157,6 +157,7 @@ static int call(lua_State *L, bool raise)
                               "ERR Write commands are not allowed from read-only scripts.");
         if (command_check_keys(c, &a, &out)) run_command(e, L, c, &a);
     }
+    lua_settop(L, 0); /* the arguments may be as many as a stack takes */
     convert_to_lua(e, L, buf_bytes(&e->reply));
     bool failed = e->reply.size && e->reply.data[0] == '-';
     return raise && failed ? lua_error(L) : 1;
@@ -281,7 +282,7 @@ static void push_common(lua_State *L)
                                    {"set_repl", api_set_repl},
                                    {NULL, NULL}};
     lua_createtable(L, 0, 24);
-    luaL_setfuncs(L, fns, 0);
+    luaL_register(L, NULL, fns);
     set_number(L, "LOG_DEBUG", SCRIPT_LOG_DEBUG);
     set_number(L, "LOG_VERBOSE", SCRIPT_LOG_VERBOSE);
     set_number(L, "LOG_NOTICE", SCRIPT_LOG_NOTICE);

@@ -95,24 +95,24 @@ bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c)
     struct script_head head;
     if (c->ref != LUA_NOREF) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, c->ref);
-    } else {
-        if (!split_head(e, L, c, &head)) {
-            chunk_drop(e, c);
-            return false;
-        }
-        if (luaL_loadbufferx(L, (const char *)head.body.data, head.body.size, name[c->kind], "t")) {
-            lua_pushfstring(L, ERR_COMPILING, what[c->kind], lua_tostring(L, -1));
-            lua_remove(L, -2);
-            chunk_drop(e, c); /* what does not compile is not known */
-            return false;
-        }
-        c->flags = head.flags;
-        c->declared = head.there;
-        lua_pushvalue(L, -1);
-        c->ref = luaL_ref(L, LUA_REGISTRYINDEX);
+        return true;
     }
-    lua_rawgeti(L, LUA_REGISTRYINDEX, e->sandbox);
-    (void)lua_setfenv(L, -2);
+    if (!split_head(e, L, c, &head)) {
+        chunk_drop(e, c);
+        return false;
+    }
+    if (!engine_compile(e, L, head.body, name[c->kind])) {
+        lua_pushfstring(L, ERR_COMPILING, what[c->kind], lua_tostring(L, -1));
+        lua_remove(L, -2);
+        chunk_drop(e, c); /* what does not compile is not known */
+        return false;
+    }
+    c->flags = head.flags;
+    c->declared = head.there;
+    lua_pushvalue(L, -1);
+    e->unbounded = true; /* a table that fails to grow may lose what it had */
+    c->ref = luaL_ref(L, LUA_REGISTRYINDEX);
+    e->unbounded = false;
     return true;
 }
 

@@ -2,13 +2,23 @@
 #include "base/mem.h"
 #include "script/internal.h"
 
-#include <luajit.h>
-
-#define COUNT      200u       /* instructions between two looks at the limits */
-#define CALM       (8u << 20) /* bytes of garbage that a run may leave */
-#define ERR_NO_LUA "ERR the Lua library of this node makes no state; scripts are not run here"
+#define STRIDE_MAX 200u /* instructions between two looks at the limits; */
+#define STRIDE_MIN 4u
+#define STRIDE_BYTES                                                                               \
+    (32u << 20)           /* ... and what they may go through, if each takes the largest value */
+#define PARSE_BYTES 1024u /* of text between two looks */
+#define CALM        (8u << 20) /* bytes of garbage that a run may leave */
+#define ERR_NO_LUA  "ERR the Lua library of this node makes no state; scripts are not run here"
 
 /* ---- memory ---- */
+
+/* One instruction may take as long as a value is large. */
+static void shorten_stride(struct script_engine *e, size_t size)
+{
+    e->stride = size < STRIDE_BYTES / STRIDE_MIN ? (uint32_t)(STRIDE_BYTES / size) : STRIDE_MIN;
+    e->look_at = 0;
+    engine_watch(e, e->running);
+}
 
 static void *allocate(void *ctx, void *old, size_t had, size_t wanted)
 {
@@ -19,7 +29,10 @@ static void *allocate(void *ctx, void *old, size_t had, size_t wanted)
         e->used -= had;
         return NULL;
     }
-    if (wanted > had && e->used + (wanted - had) > e->used_max) return NULL;
+    if (wanted > had && !e->unbounded) {
+        if (e->used + (wanted - had) > e->used_max) return NULL;
+        if (wanted * e->stride > STRIDE_BYTES && e->stride > STRIDE_MIN) shorten_stride(e, wanted);
+    }
     void *p = mem_realloc(old, wanted);
     e->used += wanted - had;
     return p;
@@ -27,12 +40,17 @@ static void *allocate(void *ctx, void *old, size_t had, size_t wanted)
 
 /* ---- limits ---- */
 
-static void look_at_limits(struct script_engine *e, lua_State *L)
+/* Counts them. False: the run must end, and e->ending says why. */
+static bool may_take(struct script_engine *e, uint64_t steps)
 {
-    if (e->ending) (void)engine_end(e, L, e->ending);
-    if (e->steps > e->limits.steps) (void)engine_end(e, L, END_STEPS);
-    if (e->host.now && e->host.now(e->host.ctx) - e->began > e->limits.time_ns)
-        (void)engine_end(e, L, END_TIME);
+    e->steps += steps;
+    if (e->ending || e->steps < e->look_at) return !e->ending;
+    e->look_at = e->steps + e->stride;
+    if (e->steps > e->limits.steps)
+        e->ending = END_STEPS;
+    else if (e->host.now && e->host.now(e->host.ctx) - e->began > e->limits.time_ns)
+        e->ending = END_TIME;
+    return !e->ending;
 }
 
 int engine_end(struct script_engine *e, lua_State *L, enum ending why)
@@ -44,17 +62,45 @@ int engine_end(struct script_engine *e, lua_State *L, enum ending why)
 
 void engine_charge(struct script_engine *e, lua_State *L, uint64_t steps)
 {
-    uint64_t before = e->steps / COUNT;
-    e->steps += steps;
-    if (e->steps / COUNT != before) look_at_limits(e, L);
+    if (!may_take(e, steps)) (void)engine_end(e, L, e->ending);
 }
 
 static void count_hook(lua_State *L, lua_Debug *ar)
 {
     struct script_engine *e = engine_of(L);
     (void)ar;
-    e->steps += COUNT;
-    look_at_limits(e, L);
+    engine_charge(e, L, e->stride);
+}
+
+void engine_watch(struct script_engine *e, lua_State *L)
+{
+    e->running = L;
+    (void)lua_sethook(L, count_hook, LUA_MASKCOUNT, (int)e->stride);
+}
+
+/* ---- compiling ---- */
+
+static const char *next_text(lua_State *L, void *ctx, size_t *size)
+{
+    struct reader *text = ctx;
+    *size = reader_left(text) < PARSE_BYTES ? reader_left(text) : PARSE_BYTES;
+    if (!*size || !may_take(engine_of(L), *size)) return NULL;
+    return (const char *)reader_take(text, *size).data;
+}
+
+bool engine_compile(struct script_engine *e, lua_State *L, struct bytes text, const char *name)
+{
+    struct reader r = reader_of(text);
+    if (text.size && text.data[0] == LUA_SIGNATURE[0]) { /* by which Lua tells it, too */
+        lua_pushliteral(L, "bytecode is not loaded");
+        return false;
+    }
+    /* The parser does not keep the name from the collector. Equal strings are one, so this does. */
+    lua_pushstring(L, name);
+    bool fine = lua_load(L, next_text, &r, name) == 0;
+    lua_remove(L, -2);
+    engine_charge(e, L, 1); /* what was cut short at a limit is not the text */
+    return fine;
 }
 
 /* ---- the state ---- */
@@ -68,39 +114,42 @@ static int make_sandbox(lua_State *L)
 bool engine_open(struct script_engine *e)
 {
     if (e->lua) return true;
-    e->used_max = SIZE_MAX;
+    e->unbounded = true;
     e->lua = lua_newstate(allocate, e);
     if (!e->lua) return false;
-    if (!luaJIT_setmode(e->lua, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF) ||
-        lua_cpcall(e->lua, make_sandbox, NULL) != 0) {
+    if (lua_cpcall(e->lua, make_sandbox, NULL) != 0) {
         lua_close(e->lua);
         e->lua = NULL;
         return false;
     }
-    (void)lua_sethook(e->lua, count_hook, LUA_MASKCOUNT, COUNT);
     lua_settop(e->lua, 0);
     (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
     e->used_calm = e->used;
     return true;
 }
 
-static void run_begin(struct script_engine *e)
+/* Calls fn within the limits. False: an error is on top. */
+static bool run_bounded(struct script_engine *e, lua_CFunction fn)
 {
     e->ending = END_NONE;
     e->loading = false;
     e->version = 2;
     e->steps = 0;
-    e->depth = 0;
+    e->look_at = e->stride = STRIDE_MAX;
     e->began = e->host.now ? e->host.now(e->host.ctx) : 0;
     e->random[0] = 0x330e, e->random[1] = 0xabcd, e->random[2] = 0x1234; /* as in a new Redis */
     e->used_max = e->used + e->limits.memory;
     json_begin(&e->json);
+    engine_watch(e, e->lua);
+    e->unbounded = false;
+    bool fine = lua_cpcall(e->lua, fn, NULL) == 0;
+    e->unbounded = true; /* nobody would catch an error from here on */
+    return fine;
 }
 
 static void run_end(struct script_engine *e)
 {
     lua_settop(e->lua, 0);
-    e->used_max = SIZE_MAX;
     if (e->used > e->used_calm + CALM) {
         (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
         e->used_calm = e->used;
@@ -163,8 +212,7 @@ bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *err
         buf_append_bytes(error, BYTES(ERR_NO_LUA));
         return false;
     }
-    run_begin(e);
-    bool fine = lua_cpcall(e->lua, fn, e) == 0;
+    bool fine = run_bounded(e, fn);
     if (!fine && e->ending)
         limit_text(e, error);
     else if (!fine)
@@ -259,8 +307,7 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
     e->view = v, e->call = call, e->out = out;
     e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
     e->read_only = call->read_only;
-    run_begin(e);
-    bool fine = lua_cpcall(e->lua, run_protected, NULL) == 0;
+    bool fine = run_bounded(e, run_protected);
     ASSERT(e->ending != END_VIEW || v->missed);
     if (!fine && !v->missed) run_failed(e, effects, before);
     run_end(e);

@@ -1,4 +1,4 @@
-/* Runs Lua scripts and functions (docs/COMPUTE.md): one LuaJIT state, which a node owns and hands
+/* Runs Lua scripts and functions (docs/COMPUTE.md): one Lua 5.1 state, which a node owns and hands
  * to its views as a struct script_runner. A run is a pure function of view and arguments: it may be
  * thrown away at any call that misses and be made again from the start, so nothing of a run is seen
  * by the next one, and nothing of it stays but compiled code.
@@ -7,7 +7,6 @@
  * INV-SCRIPT-2: a run that must end (a view that missed, a limit) ends: nothing in Lua catches it.
  * INV-SCRIPT-3: a run that ends by an error leaves no effects in the view.
  *
- * Compiled code is made by LuaJIT's interpreter alone: traces would not look at the limits.
  * Threading: the reactor's. */
 #ifndef SYNOD_SCRIPT_ENGINE_H
 #define SYNOD_SCRIPT_ENGINE_H

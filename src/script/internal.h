@@ -2,7 +2,10 @@
  *   engine.c   the state, a run, its limits      cache.c    code that was met, by hash and by SHA1
  *   sandbox.c  what scripts can reach            api.c      redis.call and the other redis.*
  *   convert.c  replies to Lua values and back    library.c  what a library registers
- *   json.c, msgpack.c, pack.c  cjson, cmsgpack, struct      match.c  string.find and its like */
+ *   guard.c    Lua's functions, made safe        match.c    string.find and its like
+ *   json.c, msgpack.c, pack.c, bit.c  cjson, cmsgpack, struct, bit
+ *
+ * Lua's stack does not grow by itself: who pushes more than LUA_MINSTACK values asks first. */
 #ifndef SYNOD_SCRIPT_INTERNAL_H
 #define SYNOD_SCRIPT_INTERNAL_H
 
@@ -17,6 +20,7 @@
 
 #define OUTPUT_MAX        (64u << 20) /* bytes of a reply, where the view does not say */
 #define SCRIPT_ERR_WRITES "ERR Can not execute a script with write flag using *_ro command."
+#define SCRIPT_READ_ONLY  "Attempt to modify a readonly table"
 #define DEPTH_MAX         1000 /* of tables in each other */
 
 enum ending {
@@ -54,8 +58,8 @@ struct script_engine {
     lua_State *lua; /* NULL: not made yet */
     size_t used;    /* bytes that Lua has */
     size_t used_max, used_calm;
-    int sandbox, globals,
-        handler; /* references: what scripts see, what is behind it, see sandbox.c */
+    bool unbounded;       /* used_max does not count: Lua could not bear a failure now */
+    int globals, handler; /* references: what is behind _G, who sees errors first (sandbox.c) */
 
     struct list chunks;
     struct map by_hash, by_sha;
@@ -67,11 +71,12 @@ struct script_engine {
     const struct script_call *call;
     struct reply *out;
     size_t out_max;
-    uint8_t ending; /* enum ending */
-    uint32_t depth; /* of coroutines in each other */
+    uint8_t ending;     /* enum ending */
+    lua_State *running; /* `lua`, or a coroutine */
+    uint32_t stride;    /* steps between two looks at the limits */
     bool read_only, loading;
     uint8_t version; /* of RESP, by redis.setresp */
-    uint64_t steps, began;
+    uint64_t steps, look_at, began;
     int32_t random[3]; /* math.random: as Redis's */
     uint32_t registered;
     struct json_options json;
@@ -90,8 +95,14 @@ static inline struct script_engine *engine_of(lua_State *L)
 }
 
 /* engine.c */
-/* Counts what costs as much as so many instructions. Does not return if that is too much. */
+/* Counts what costs as much as so many instructions. Does not return if that is too much, or if the
+ * run has ended already. */
 void engine_charge(struct script_engine *e, lua_State *L, uint64_t steps);
+/* It is L that runs from now on: its instructions are counted. */
+void engine_watch(struct script_engine *e, lua_State *L);
+/* Pushes the function that a text is. False: it does not compile, or is bytecode; pushes why. Does
+ * not return at a limit. */
+bool engine_compile(struct script_engine *e, lua_State *L, struct bytes text, const char *name);
 /* Ends the run; does not return. */
 int engine_end(struct script_engine *e, lua_State *L, enum ending why);
 /* Calls fn in protected mode with the engine's state; false: an error's text is in `error`. */
@@ -111,9 +122,12 @@ void sandbox_make(struct script_engine *e, lua_State *L); /* may raise */
 /* Makes the globals what a run begins with: a script's have KEYS and ARGV. May raise. */
 void sandbox_begin(struct script_engine *e, lua_State *L, const struct cmd_args *keys,
                    const struct cmd_args *args);
-/* Replaces the table on top by one through which it can be read only. */
-void sandbox_protect(lua_State *L);
+/* If the value is a proxy, pushes the table behind it, which no script may get hold of. */
+bool sandbox_push_hidden(lua_State *L, int at);
 void sandbox_push_list(lua_State *L, const struct cmd_args *a);
+
+/* guard.c: replaces functions in Lua's libraries, which are open. */
+void guard_libraries(lua_State *L);
 
 /* api.c */
 void api_push(lua_State *L); /* the table `redis` */
@@ -131,11 +145,12 @@ void library_push(struct script_engine *e, lua_State *L);
 bool library_describe(struct script_runner *r, struct bytes code, struct buf *functions,
                       struct buf *error);
 
-/* json.c, msgpack.c, pack.c, match.c: push a table of functions. */
+/* json.c, msgpack.c, pack.c, bit.c, match.c: push a table of functions. */
 void json_begin(struct json_options *o);
 void json_push(lua_State *L);
 void msgpack_push(lua_State *L);
 void pack_push(lua_State *L);
+void bit_push(lua_State *L);
 void match_register(lua_State *L); /* into the table on top, which is `string` */
 
 #endif

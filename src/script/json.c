@@ -532,7 +532,7 @@ void json_push(lua_State *L)
                                    {"new", json_new},
                                    {NULL, NULL}};
     lua_createtable(L, 0, 14);
-    luaL_setfuncs(L, fns, 0);
+    luaL_register(L, NULL, fns);
     lua_pushlightuserdata(L, NULL), lua_setfield(L, -2, "null");
     lua_pushliteral(L, "cjson"), lua_setfield(L, -2, "_NAME");
     lua_pushliteral(L, "2.1.0"), lua_setfield(L, -2, "_VERSION");

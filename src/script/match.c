@@ -453,5 +453,5 @@ void match_register(lua_State *L)
     static const luaL_Reg fns[] = {{"find", string_find},     {"match", string_match},
                                    {"gmatch", string_gmatch}, {"gfind", string_gmatch},
                                    {"gsub", string_gsub},     {NULL, NULL}};
-    luaL_setfuncs(L, fns, 0);
+    luaL_register(L, NULL, fns);
 }

@@ -325,7 +325,7 @@ void msgpack_push(lua_State *L)
                                    {"unpack_limit", msgpack_unpack_limit},
                                    {NULL, NULL}};
     lua_createtable(L, 0, 8);
-    luaL_setfuncs(L, fns, 0);
+    luaL_register(L, NULL, fns);
     lua_pushliteral(L, "cmsgpack"), lua_setfield(L, -2, "_NAME");
     lua_pushliteral(L, "lua-cmsgpack 0.4.0"), lua_setfield(L, -2, "_VERSION");
 }

@@ -236,5 +236,5 @@ void pack_push(lua_State *L)
     static const luaL_Reg fns[] = {
         {"pack", struct_pack}, {"unpack", struct_unpack}, {"size", struct_size}, {NULL, NULL}};
     lua_createtable(L, 0, 3);
-    luaL_setfuncs(L, fns, 0);
+    luaL_register(L, NULL, fns);
 }

@@ -316,7 +316,7 @@ TEST(what_has_no_key_is_refused_in_scripts_and_transactions)
     struct client *k = client_open(&c, 0);
     client_says(k, "EVAL \"return redis.call('cluster', 'countkeysinslot', '1')\" 0",
                 "-ERR This Redis command is not allowed from script script: "
-                "2d8bf7392527ac514e7fdc8e42b19236dc67becd.\r\n");
+                "2d8bf7392527ac514e7fdc8e42b19236dc67becd, on @user_script:1.\r\n");
     client_says(k, "MULTI", "+OK\r\n");
     client_says(k, "CLUSTER COUNTKEYSINSLOT 1",
                 "-ERR 'countkeysinslot' has no key: it is not allowed inside a transaction in this "

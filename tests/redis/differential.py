@@ -694,6 +694,29 @@ return struct.pack("z", 1)
 return struct.unpack("i4", "ab")
 return struct.pack("!8 b i8", 1, 2)
 return #struct.pack(">l L", -1, 1)
+local t = {} for _, f in ipairs{"%.2f", "%.1f", "%.0f", "%.3f", "%e", "%.14g", "%.15g"} do for _, n in ipairs{0.125, 0.25, 0.5, 2.5, 0.0625, 10.125, 1000000.5, 123456789012345, 1234567890123465} do t[#t + 1] = f:format(n) end end return t
+return {"" .. 123456789012345, #{1, nil, 3}, select("#", unpack{1, nil, 3}), "\x41", "\."}
+return {tostring(tonumber("0b11")), tostring(tonumber("-ff", 16))}
+return {("a"):rep(3, ","), ("abc"):rep(7), ("a"):rep(0), ("a"):rep(-1), (""):rep(5), ("ab"):rep(1.9)}
+local goto = 1 return (function(...) return arg.n + goto end)(1, 2)
+return cjson.encode{one = 1, two = 2, three = 3, four = 4, [5] = 5}
+local t = {} for _, f in ipairs{"band", "bor", "bxor", "lshift", "rshift", "arshift", "rol", "ror", "tohex"} do for _, n in ipairs{0, 1, -3, 8, 31, 32, 33} do t[#t + 1] = bit[f](0x87654321, n) end end return t
+return {bit.tobit(2^40 + 5), bit.tobit(2.5), bit.tobit(-1.5), bit.bnot("7"), bit.bswap(0x01020384), bit.bxor(1, 2, 7)}
+return bit.band(1, {})
+local t = {} for i = 1, 7998 do t[i] = "nobody" end return redis.call("exists", unpack(t))
+return unpack({}, 1, 9000)
+return {unpack({1, 2, 3}, 2)}
+local t = {3, 1, 2} table.insert(t, 2, 9) table.insert(t, 0) table.sort(t) return {table.remove(t, 1), table.remove(t), t}
+table.sort({1, "a"})
+table.insert(nil, 1)
+return {table.foreachi({5, 6}, math.max), table.foreach({a = 1}, type)}
+return {pcall(pairs)}
+return {xpcall(function(...) error("x" .. select("#", ...)) end, string.upper, 1)}
+local f = coroutine.wrap(function(a) error(coroutine.yield(a + 1)) end) return {f(1), {pcall(f, "x")}, {pcall(f)}}
+return {coroutine.resume(coroutine.create(function() return pcall(coroutine.yield) end))}
+return coroutine.wrap(function() return loadstring("return KEYS")() end)()
+return coroutine.resume(1)
+local t = {"2", "1 + ", "return "} return load(function() return table.remove(t) end)()
 return xx(
 return 'unfinished
 for
@@ -840,18 +863,9 @@ def same(ours, theirs, command):
     return type(ours) is type(theirs) and plain(ours, command) == plain(theirs, command)
 
 
-def without_place(error):
-    """LuaJIT does not know the line, nor the name of the function, of what is called by `return f()`."""
-    error = re.sub(r"^ERR user_(script|function):\d+: ", "ERR ", str(error))
-    return re.sub(r" to '[^']*'", "", re.sub(r" script: ([^,]*)(, on @.*)?\.$", "", error))
-
-
 def forgive(ours, theirs, command):
     """Differences that are meant."""
     name = command[0].upper()
-    if isinstance(ours, Error) and isinstance(theirs, Error) and not re.search(r", on @user_\w+:\d+\.$", ours):
-        if without_place(ours) == without_place(theirs):
-            return True
     if name == b"OBJECT":
         return isinstance(ours, (int, bytes)) and type(ours) is type(theirs)  # encodings, and integers that Redis shares
     if name in (b"SCAN", b"HSCAN") and ours == "ERR invalid cursor":

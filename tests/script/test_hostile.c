@@ -100,6 +100,48 @@ TEST(a_clock_ends_what_takes_too_long)
     fixture_deinit(&f);
 }
 
+/* Each is a few instructions, and harmless; but more than a thousand steps inside Lua's library. */
+TEST(what_loops_inside_one_instruction_is_counted)
+{
+    static const char *const loops[] = {"table.sort(t)",
+                                        "table.sort(t, rawequal)",
+                                        "table.insert(t, 1, 0)",
+                                        "table.remove(t, 1)",
+                                        "table.foreach(t, math.randomseed)",
+                                        "table.foreachi(t, math.randomseed)",
+                                        "s:rep(100)",
+                                        "loadstring(s)",
+                                        "for i = 1, 20 do coroutine.wrap(function() end)() end"};
+    static const char list[] = "local s = (' '):rep(2000) local t = {s:byte(1, -1)}";
+    struct fixture f;
+    char code[200];
+    hostile_init(&f);
+    expect_error(&f, "table.insert({}, -100000, 1)", "position out of bounds");
+    script_engine_limits(f.e)->steps = 1000;
+    EXPECT_EVAL(&f, list, "nil");
+    for (size_t i = 0; i < sizeof loops / sizeof *loops; i++) {
+        snprintf(code, sizeof code, "%s %s", list, loops[i]);
+        expect_error(&f, code, "instructions and was stopped");
+    }
+    fixture_deinit(&f);
+}
+
+/* Each look takes a millisecond of this clock. */
+TEST(beside_large_values_the_clock_is_looked_at_more_often)
+{
+    struct fixture f;
+    uint64_t now = 0;
+    fixture_init(&f);
+    struct script_engine *e = script_engine_new(&(struct script_host){.now = passing, .ctx = &now});
+    f.w.scripts = script_engine_runner(e);
+    expect_error(&f, "local s = ('x'):rep(1e7) for i = 1, 2000 do end", "200 ms");
+    expect_error(&f, "coroutine.wrap(function() ('y'):rep(1e7) end)() for i = 1, 2000 do end",
+                 "200 ms");
+    EXPECT_EVAL(&f, "local s = ('x'):rep(10) for i = 1, 2000 do end", "nil");
+    script_engine_free(e);
+    fixture_deinit(&f);
+}
+
 /* ---- those that want all memory ---- */
 
 static const char *const greedy[] = {
@@ -118,10 +160,9 @@ static const char *const greedy[] = {
     "return #struct.pack('c99999999', 'x')",
     "return cmsgpack.unpack('\\221\\255\\255\\255\\255')",
     "return {unpack({}, 1, 1e7)}",
-    "return {unpack({}, -2147483648, 2147483647)}",
     "return select('#', unpack({}, 1, 1e6))",
     "return string.char(unpack({}, 1, 1e5))",
-    "local function f(...) return f(1, ...) end return f()",
+    "local function f(...) return 1 + f(1, ...) end return f()",
     "local function f() return 1 + f() end return f()",
     "return coroutine.wrap(function() local function f() return 1 + f() end return f() end)()",
     "local function f() return coroutine.wrap(f)() end return f()",
@@ -152,6 +193,27 @@ TEST(what_wants_all_memory_gets_an_error)
     fixture_deinit(&f);
 }
 
+/* An ordinary script, with a little more memory each time, until it is enough. */
+TEST(memory_may_end_anywhere)
+{
+    static const char code[] =
+        "local f = coroutine.wrap(function(...) return cjson.encode{...} end) "
+        "redis.call('set', 'a', f(('x'):rep(20):byte(1, -1))) "
+        "return loadstring('return #cjson.decode(...)')(redis.call('get', 'a'))";
+    bool enough = false;
+    for (size_t memory = 0; !enough; memory += 8) {
+        struct fixture f;
+        hostile_init(&f);
+        assert_true(memory < 100000);
+        script_engine_limits(f.e)->memory = memory;
+        enough = strcmp(fixture_eval(&f, code), "20") == 0;
+        EXPECT_RUN(&f.w, "EXISTS a", enough ? "1" : "0");
+        script_engine_limits(f.e)->memory = SCRIPT_MEMORY;
+        EXPECT_EVAL(&f, code, "20");
+        fixture_deinit(&f);
+    }
+}
+
 /* With all the memory that they may have they would use up the C stack. */
 TEST(coroutines_in_each_other_are_counted)
 {
@@ -166,9 +228,9 @@ TEST(coroutines_in_each_other_are_counted)
                  "assert(coroutine.resume(coroutine.create(f)))) end return f()",
                  "C stack overflow");
     EXPECT_EVAL(&f,
-                "local n = 0 local function f() n = n + 1 if n < 100 then coroutine.wrap(f)() end "
+                "local n = 0 local function f() n = n + 1 if n < 50 then coroutine.wrap(f)() end "
                 "end f() return n",
-                "100");
+                "50");
     fixture_deinit(&f);
 }
 
@@ -370,6 +432,15 @@ TEST(nothing_a_script_does_is_there_in_the_next_run)
     fixture_deinit(&f);
 }
 
+TEST(a_table_that_is_raised_is_not_written_to)
+{
+    struct fixture f;
+    hostile_init(&f);
+    expect_error(&f, "error(math)", "unknown error");
+    EXPECT_EVAL(&f, "return type(math.line)", "'nil'");
+    fixture_deinit(&f);
+}
+
 /* Bytecode is not checked by anybody: a crafted one could do anything. */
 TEST(no_bytecode_is_loaded)
 {
@@ -393,8 +464,7 @@ TEST(no_bytecode_is_loaded)
     ask[1] = buf_bytes(&code);
     assert_non_null(strstr(world_run_args(&f.w, ask, 3), "Error compiling script"));
     buf_deinit(&code);
-    expect_error(&f, "\x1bLJ\x02", "Error compiling script");
-    expect_error(&f, "\x1bLua", "Error compiling script");
+    expect_error(&f, "\x1b", "bytecode is not loaded");
     fixture_deinit(&f);
 }
 

@@ -27,7 +27,7 @@ TEST(a_script_that_fails_leaves_nothing)
     EXPECT_RUN(&f.w, "EXISTS a h", "0");
     EXPECT_EVAL(&f, "redis.call('set', 'a', 1) return redis.call('hset', 'a', 'f', 'v')",
                 "WRONGTYPE Operation against a key holding the wrong kind of value script: "
-                "4fd3831d6c4000e0aa2f51fccb017b215c0f7c5b.");
+                "4fd3831d6c4000e0aa2f51fccb017b215c0f7c5b, on @user_script:1.");
     EXPECT_RUN(&f.w, "EXISTS a", "0");
     EXPECT_EVAL(&f, "redis.call('set', 'a', 1) redis.pcall('hset', 'a', 'f', 'v') return 'on'",
                 "'on'");

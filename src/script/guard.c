@@ -1,0 +1,316 @@
+/* Functions of Lua's library that cannot be handed to scripts as they are. Redis has changed its
+ * copy of Lua; synod links the system's, so a *guard* stands in the place of each that
+ *   - catches errors, for nobody may catch the end of a run (INV-SCRIPT-2);
+ *   - passes by metatables, and so by what makes tables read-only (INV-SCRIPT-1);
+ *   - loops for as long as its arguments say, inside one instruction, where no limit is looked at;
+ *   - trusts its arguments, or that there is memory.
+ * A guard's first upvalue is the function that it stands for. */
+#include "script/internal.h"
+
+#include <string.h>
+
+#define CATCH_STEPS 100 /* an error that is caught, or a switch of coroutines, is as dear */
+
+/* In the guard's own frame, so that errors have the name and line that they have in Redis. */
+static int original(lua_State *L)
+{
+    return lua_tocfunction(L, lua_upvalueindex(1))(L);
+}
+
+/* Calls the first upvalue with all arguments. */
+static int pass_on(lua_State *L)
+{
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    lua_call(L, lua_gettop(L) - 1, 1);
+    return 1;
+}
+
+/* ---- what catches errors ---- */
+
+static int catching(lua_State *L)
+{
+    int count = original(L);
+    engine_charge(engine_of(L), L, lua_toboolean(L, -count) ? 1 : CATCH_STEPS);
+    return count;
+}
+
+/* As in Redis, it gives the text of an error that has one. */
+static int guard_pcall(lua_State *L)
+{
+    int count = catching(L);
+    if (lua_toboolean(L, 1) || !lua_istable(L, 2)) return count;
+    lua_pushliteral(L, "err"), lua_rawget(L, 2);
+    lua_remove(L, lua_type(L, 3) == LUA_TSTRING ? 2 : 3);
+    return count;
+}
+
+/* A handler runs before its error is caught, that is inside the hook that has ended the run, where
+ * no hook looks at it: so it does not run then. */
+static int handle_unless_ending(lua_State *L)
+{
+    return engine_of(L)->ending ? 1 : pass_on(L);
+}
+
+static int guard_xpcall(lua_State *L)
+{
+    if (lua_isfunction(L, 2)) {
+        lua_settop(L, 2);
+        lua_pushcclosure(L, handle_unless_ending, 1);
+    }
+    return catching(L);
+}
+
+/* A coroutine that does not run has nobody to catch its errors, so its stack must not fail to
+ * grow: by that much the limit may be passed, once. */
+static void make_room(struct script_engine *e, lua_State *L, lua_State *coroutine, int values)
+{
+    if (e->used > e->used_max) (void)luaL_error(L, "not enough memory");
+    e->unbounded = true;
+    bool fits = lua_checkstack(coroutine, values + LUA_MINSTACK);
+    e->unbounded = false;
+    if (!fits) (void)luaL_error(L, "too many arguments to resume");
+}
+
+static int guard_resume(lua_State *L)
+{
+    struct script_engine *e = engine_of(L);
+    lua_State *coroutine = lua_tothread(L, 1);
+    luaL_argcheck(L, coroutine, 1, "coroutine expected");
+    make_room(e, L, coroutine, lua_gettop(L));
+    engine_watch(e, coroutine);
+    /* Protected, for whatever happens it is L that goes on. */
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_insert(L, 1);
+    int failed = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);
+    engine_watch(e, L);
+    engine_charge(e, L, CATCH_STEPS);
+    return failed ? lua_error(L) : lua_gettop(L);
+}
+
+/* Upvalues: Lua's resume, a coroutine. */
+static int resume_wrapped(lua_State *L)
+{
+    lua_pushvalue(L, lua_upvalueindex(2));
+    lua_insert(L, 1);
+    int count = guard_resume(L);
+    if (lua_toboolean(L, 1)) return count - 1;
+    if (lua_isstring(L, 2)) {
+        luaL_where(L, 1);
+        lua_insert(L, 2);
+        lua_concat(L, 2);
+    }
+    return lua_error(L);
+}
+
+/* Its upvalue is Lua's resume. */
+static int guard_wrap(lua_State *L)
+{
+    luaL_argcheck(L, lua_isfunction(L, 1) && !lua_iscfunction(L, 1), 1, "Lua function expected");
+    lua_pushvalue(L, lua_upvalueindex(1));
+    lua_State *coroutine = lua_newthread(L);
+    lua_pushvalue(L, 1);
+    lua_xmove(L, coroutine, 1);
+    lua_pushcclosure(L, resume_wrapped, 2);
+    return 1;
+}
+
+/* ---- what passes by metatables ---- */
+
+static int guard_write(lua_State *L)
+{
+    return sandbox_push_hidden(L, 1) ? api_error(L, "ERR " SCRIPT_READ_ONLY) : original(L);
+}
+
+static int guard_next(lua_State *L)
+{
+    if (sandbox_push_hidden(L, 1)) lua_replace(L, 1);
+    return original(L);
+}
+
+/* Its upvalue is Lua's next. */
+static int guard_pairs(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    bool proxy = sandbox_push_hidden(L, 1);
+    lua_pushvalue(L, lua_upvalueindex(1));
+    if (proxy) lua_pushcclosure(L, guard_next, 1);
+    lua_pushvalue(L, 1);
+    lua_pushnil(L);
+    return 3;
+}
+
+/* ---- what loops ---- */
+
+/* For the elements of a list (1) from a position (2) on, which are about to be moved. */
+static void charge_moves(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    int64_t moves = (int64_t)lua_objlen(L, 1) - luaL_checkint(L, 2);
+    if (moves > 0) engine_charge(engine_of(L), L, (uint64_t)moves);
+    /* More than a list in memory can have: they are holes, each of which is far dearer. */
+    luaL_argcheck(L, moves <= (int64_t)(engine_of(L)->used / sizeof(lua_Number)), 2,
+                  "position out of bounds");
+}
+
+static int guard_insert(lua_State *L)
+{
+    if (lua_gettop(L) == 3) charge_moves(L);
+    return guard_write(L);
+}
+
+static int guard_remove(lua_State *L)
+{
+    if ((int)lua_tointeger(L, 2) > 0) charge_moves(L);
+    return original(L);
+}
+
+static int counted_call(lua_State *L)
+{
+    engine_charge(engine_of(L), L, 1);
+    return pass_on(L);
+}
+
+static int counted_less(lua_State *L)
+{
+    engine_charge(engine_of(L), L, 1);
+    lua_pushboolean(L, lua_lessthan(L, 1, 2));
+    return 1;
+}
+
+/* Of those that call their second argument again and again: one in C has no instructions. */
+static int guard_each(lua_State *L)
+{
+    if (lua_iscfunction(L, 2)) {
+        lua_settop(L, 2);
+        lua_pushcclosure(L, counted_call, 1);
+    }
+    return original(L);
+}
+
+static int guard_sort(lua_State *L)
+{
+    if (!lua_istable(L, 1) || !lua_isnoneornil(L, 2)) return guard_each(L);
+    lua_settop(L, 1);
+    lua_pushcfunction(L, counted_less);
+    return original(L);
+}
+
+/* By doubling: Lua's own goes byte by byte, and round by round even if there are none. */
+static int guard_rep(lua_State *L)
+{
+    struct script_engine *e = engine_of(L);
+    size_t size;
+    const char *text = luaL_checklstring(L, 1, &size);
+    int times = luaL_checkint(L, 2);
+    uint64_t total = times > 0 ? (uint64_t)size * (uint64_t)times : 0;
+    if (total > e->limits.memory) return luaL_error(L, "not enough memory");
+    engine_charge(e, L, total / 64);
+    buf_clear(&e->text);
+    uint8_t *to = buf_reserve(&e->text, total + 1);
+    if (total) memcpy(to, text, size);
+    for (size_t done = size; done < total; done *= 2)
+        memcpy(to + done, to, done < total - done ? done : total - done);
+    lua_pushlstring(L, (const char *)to, total);
+    return 1;
+}
+
+/* ---- what trusts ---- */
+
+/* Lua counts the results in an int. */
+static int guard_unpack(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TTABLE);
+    int64_t first = luaL_optint(L, 2, 1), last = luaL_optint(L, 3, (int)lua_objlen(L, 1));
+    if (last - first >= LUAI_MAXCSTACK) return luaL_error(L, "too many results to unpack");
+    return original(L);
+}
+
+/* Of the text on top: its function, or nil and why not. */
+static int compile(lua_State *L, const char *name)
+{
+    size_t size;
+    const char *text = lua_tolstring(L, -1, &size);
+    if (engine_compile(engine_of(L), L, bytes_of(text, size), name)) return 1;
+    lua_pushnil(L);
+    lua_insert(L, -2);
+    return 2;
+}
+
+static int guard_loadstring(lua_State *L)
+{
+    const char *name = luaL_optstring(L, 2, luaL_checkstring(L, 1));
+    lua_pushvalue(L, 1);
+    return compile(L, name);
+}
+
+/* All of the text is gathered first: no script runs while the parser does. */
+static int guard_load(lua_State *L)
+{
+    luaL_Buffer text;
+    const char *name = luaL_optstring(L, 2, "=(load)");
+    luaL_checktype(L, 1, LUA_TFUNCTION);
+    luaL_buffinit(L, &text);
+    for (;; luaL_addvalue(&text)) {
+        engine_charge(engine_of(L), L, 1);
+        lua_pushvalue(L, 1);
+        lua_call(L, 0, 1);
+        if (lua_isnil(L, -1)) break;
+        if (!lua_isstring(L, -1)) return luaL_error(L, "reader function must return a string");
+        if (lua_objlen(L, -1) == 0) break;
+    }
+    lua_pop(L, 1);
+    luaL_pushresult(&text);
+    return compile(L, name);
+}
+
+/* Only what is asked for; when memory is given back is the engine's business. */
+static int guard_collectgarbage(lua_State *L)
+{
+    bool count = strcmp(luaL_optstring(L, 1, "collect"), "count") == 0;
+    lua_pushnumber(L, count ? (lua_Number)engine_of(L)->used / 1024 : 0);
+    return 1;
+}
+
+/* ---- putting them in place ---- */
+
+static const struct guard {
+    const char *library, *name;
+    lua_CFunction fn;
+    const char *upvalue; /* if it is another function, which is replaced later */
+} guards[] = {
+    {"_G", "pcall", guard_pcall},
+    {"_G", "xpcall", guard_xpcall},
+    {"_G", "rawset", guard_write},
+    {"_G", "setmetatable", guard_write},
+    {"_G", "pairs", guard_pairs, "next"},
+    {"_G", "next", guard_next},
+    {"_G", "unpack", guard_unpack},
+    {"_G", "loadstring", guard_loadstring},
+    {"_G", "load", guard_load},
+    {"_G", "collectgarbage", guard_collectgarbage},
+    {"coroutine", "wrap", guard_wrap, "resume"},
+    {"coroutine", "resume", guard_resume},
+    {"table", "insert", guard_insert},
+    {"table", "remove", guard_remove},
+    {"table", "foreach", guard_each},
+    {"table", "foreachi", guard_each},
+    {"table", "sort", guard_sort},
+    {"string", "rep", guard_rep},
+};
+
+void guard_libraries(lua_State *L)
+{
+    /* Lua makes these texts where nobody catches errors; while they exist that takes no memory. */
+    static const char *const kept[] = {"C stack overflow", "error in error handling",
+                                       "cannot resume non-suspended coroutine"};
+    for (size_t i = 0; i < sizeof kept / sizeof *kept; i++)
+        lua_pushboolean(L, true), lua_setfield(L, LUA_REGISTRYINDEX, kept[i]);
+    for (const struct guard *g = guards; g < guards + sizeof guards / sizeof *guards; g++) {
+        lua_getglobal(L, g->library);
+        lua_getfield(L, -1, g->upvalue ? g->upvalue : g->name);
+        lua_pushcclosure(L, g->fn, 1);
+        lua_setfield(L, -2, g->name);
+        lua_pop(L, 1);
+    }
+}
