@@ -287,11 +287,13 @@ static void evaluate_one(struct transaction *t)
 {
     struct view *v = t->view;
     size_t before = v->effects.size;
+    struct prng random = v->random;
     view_run(t, v);
     bool missed = v->missed && !v->refused;
     uint32_t more = v->missed ? UINT32_MAX : upgrade(t, v, before);
     if (v->refused) reply_refused(t, v);
     if (v->missed || more != UINT32_MAX) view_rewind(v, before);
+    if (missed || more != UINT32_MAX) v->random = random; /* to come to the same keys again */
     if (missed)
         go_on(t, v);
     else if (more != UINT32_MAX)

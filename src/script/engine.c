@@ -137,7 +137,7 @@ static bool run_bounded(struct script_engine *e, lua_CFunction fn)
     e->steps = 0;
     e->look_at = e->stride = STRIDE_MAX;
     e->began = e->host.now ? e->host.now(e->host.ctx) : 0;
-    e->random[0] = 0x330e, e->random[1] = 0xabcd, e->random[2] = 0x1234; /* as in a new Redis */
+    e->random = RANDOM_UNSEEDED;
     e->used_max = e->used + e->limits.memory;
     json_begin(&e->json);
     engine_watch(e, e->lua);

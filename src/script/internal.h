@@ -21,6 +21,7 @@
 #define OUTPUT_MAX        (64u << 20) /* bytes of a reply, where the view does not say */
 #define SCRIPT_ERR_WRITES "ERR Can not execute a script with write flag using *_ro command."
 #define SCRIPT_READ_ONLY  "Attempt to modify a readonly table"
+#define RANDOM_UNSEEDED   UINT64_MAX
 #define DEPTH_MAX         1000 /* of tables in each other */
 
 enum ending {
@@ -77,7 +78,7 @@ struct script_engine {
     bool read_only, loading;
     uint8_t version; /* of RESP, by redis.setresp */
     uint64_t steps, look_at, began;
-    int32_t random[3]; /* math.random: as Redis's */
+    uint64_t random; /* math.random's 48 bits; RANDOM_UNSEEDED */
     uint32_t registered;
     struct json_options json;
 

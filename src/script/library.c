@@ -144,6 +144,7 @@ static void load_library(struct script_engine *e, lua_State *L, struct bytes cod
     e->loading = true;
     lua_call(L, 0, 0);
     e->loading = false;
+    e->random = RANDOM_UNSEEDED;
     lua_getfield(L, LUA_REGISTRYINDEX, REGISTRY);
 }
 

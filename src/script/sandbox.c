@@ -44,16 +44,13 @@ static int refuse_unknown(lua_State *L)
 
 /* ---- chance ---- */
 
-/* Redis's own drand48, which gives every run the same numbers. */
+/* drand48, as in Redis: the same seed gives the same numbers as there. Without one they are the
+ * evaluation's. A library's first lines must do in each call what they did when it was loaded. */
 static double random_next(struct script_engine *e)
 {
-    uint64_t x = (uint64_t)(uint32_t)e->random[2] << 32 | (uint32_t)e->random[1] << 16 |
-                 (uint32_t)e->random[0];
-    x = (x * 0x5deece66dull + 0xb) & ((1ull << 48) - 1);
-    e->random[0] = (int32_t)(x & 0xffff);
-    e->random[1] = (int32_t)(x >> 16 & 0xffff);
-    e->random[2] = (int32_t)(x >> 32);
-    uint64_t high = x >> 17; /* 31 bits */
+    if (e->random == RANDOM_UNSEEDED) e->random = e->loading ? 0 : prng_u64(&e->view->random);
+    e->random = (e->random * 0x5deece66dull + 0xb) & ((1ull << 48) - 1);
+    uint64_t high = e->random >> 17; /* 31 bits */
     return (double)(high % 0x7fffffff) / (double)0x7fffffff;
 }
 
@@ -66,7 +63,8 @@ static int math_random(lua_State *L)
     }
     bool two = lua_gettop(L) == 2;
     if (lua_gettop(L) > 2) return luaL_error(L, "wrong number of arguments");
-    double low = two ? luaL_checknumber(L, 1) : 1, high = luaL_checknumber(L, two ? 2 : 1);
+    double low = two ? trunc(luaL_checknumber(L, 1)) : 1;
+    double high = trunc(luaL_checknumber(L, two ? 2 : 1));
     luaL_argcheck(L, low <= high, two ? 2 : 1, "interval is empty");
     lua_pushnumber(L, floor(r * (high - low + 1)) + low);
     return 1;
@@ -74,11 +72,7 @@ static int math_random(lua_State *L)
 
 static int math_seed(lua_State *L)
 {
-    struct script_engine *e = engine_of(L);
-    int32_t seed = (int32_t)(int64_t)luaL_checknumber(L, 1);
-    e->random[0] = 0x330e;
-    e->random[1] = seed & 0xffff;
-    e->random[2] = (int32_t)((uint32_t)seed >> 16);
+    engine_of(L)->random = (uint64_t)(uint32_t)luaL_checkinteger(L, 1) << 16 | 0x330e;
     return 0;
 }
 

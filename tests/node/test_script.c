@@ -144,6 +144,21 @@ TEST(scripts_stand_in_transactions)
     cluster_deinit(&c);
 }
 
+/* Else each run would come to another key, which is not locked. */
+TEST(a_run_that_is_made_again_draws_the_same_numbers)
+{
+    static const char draw[] = "EVAL \"return redis.call('incr', math.random(1e9))\" 0";
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 2; i++) client_says(k, draw, ":1\r\n");
+    client_says(k, "BEGIN", "+OK\r\n");
+    for (int i = 0; i < 2; i++) client_says(k, draw, ":1\r\n");
+    client_says(k, "COMMIT", "+OK\r\n");
+    client_says(k, "DBSIZE", ":4\r\n");
+    cluster_deinit(&c);
+}
+
 /* What is watched is noted by the keys that a script comes to, too. */
 TEST(watchers_notice_what_scripts_write)
 {

@@ -554,6 +554,7 @@ return load(function() return nil end) ~= nil
 return _VERSION
 return tostring(math.huge)
 math.randomseed(7) return {math.random(10), math.random(5, 8), tostring(math.random())}
+math.randomseed(-7) return {tostring(math.random(1.5, 90.5)), math.random(1e9)}
 return math.random(2, 1)
 return {math.floor(1.5), math.ceil(1.5), math.max(1, 7), math.abs(-3), math.mod(7, 3), math.fmod(7, 3)}
 return {string.find("hello world", "o w")}

@@ -420,11 +420,13 @@ TEST(nothing_a_script_does_is_there_in_the_next_run)
 {
     struct fixture f;
     hostile_init(&f);
+    uint64_t seed = f.w.seed;
     char *before = strdup(fixture_eval(&f, PORTRAIT));
     assert_non_null(strstr(before, "_G.string.upper=function"));
     assert_null(strstr(before, "_G.os"));
     for (size_t i = 0; i < sizeof meddling / sizeof *meddling; i++) {
         (void)fixture_eval(&f, meddling[i]);
+        f.w.seed = seed;
         const char *after = fixture_eval(&f, PORTRAIT);
         if (strcmp(before, after) != 0) fail_msg("%s changes what the next one sees", meddling[i]);
     }

@@ -69,8 +69,13 @@ TEST(time_and_chance_are_the_evaluations)
     fixture_init(&f);
     f.w.now_ms = 1234567;
     EXPECT_EVAL(&f, "return redis.call('time')", "['1234', '567000']");
-    EXPECT_EVAL(&f, "return {math.random(100), math.random(100)}", "[40, 85]");
-    EXPECT_EVAL(&f, "return {math.random(100), math.random(100)}", "[40, 85]");
+    const char *draw = "return math.random(1e9)";
+    uint64_t seed = f.w.seed;
+    char *first = strdup(fixture_eval(&f, draw));
+    assert_string_not_equal(fixture_eval(&f, draw), first);
+    f.w.seed = seed;
+    EXPECT_EVAL(&f, draw, first);
+    free(first);
     fixture_deinit(&f);
 }
 
