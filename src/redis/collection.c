@@ -99,35 +99,47 @@ uint64_t collection_bytes(struct view *v, const struct object *o)
 
 /* ---- copying ---- */
 
-struct rows_copy {
-    struct buf rows; /* blobs: name, value */
-    bool too_large;
-};
+static bool measure_row(void *ctx, struct bytes key, struct bytes value)
+{
+    size_t *size = ctx, name = key.size - KEYS_SUB_HEAD;
+    *size += varint_size(name) + name + varint_size(value.size) + value.size;
+    return *size <= COMMAND_VALUE_MAX;
+}
 
 static bool copy_row(void *ctx, struct bytes key, struct bytes value)
 {
-    struct rows_copy *c = ctx;
-    buf_blob(&c->rows, keys_user(key, KEYS_SUB_HEAD));
-    buf_blob(&c->rows, value);
-    c->too_large = c->rows.size > COMMAND_VALUE_MAX;
-    return !c->too_large;
+    buf_blob(ctx, keys_user(key, KEYS_SUB_HEAD));
+    buf_blob(ctx, value);
+    return true;
+}
+
+/* As blobs: name, value. Rows come by and by, with an evaluation from the start each time, so none
+ * is copied before all are there. False: missed, or answered. */
+static bool read_rows(struct view *v, const struct object *o, struct buf *rows, struct reply *out)
+{
+    struct buf lo = {0}, hi = {0};
+    size_t size = 0;
+    keys_sub(&lo, o->slot, o->objid, (struct bytes){0});
+    keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
+    uint64_t work = v->work;
+    enum view_result end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, measure_row, &size);
+    if (end == VIEW_FOUND) reply_error(out, COLLECTION_ERR_COPY);
+    if (end == VIEW_ABSENT) {
+        v->work = work; /* rows count once */
+        (void)buf_reserve(rows, size);
+        end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, copy_row, rows);
+    }
+    buf_deinit(&lo), buf_deinit(&hi);
+    return end == VIEW_ABSENT;
 }
 
 /* Runs are named by numbers of their own object, so they are copied as they are. */
 bool collection_copy(struct view *v, const struct object *from, const struct object *to,
                      struct reply *out)
 {
-    struct rows_copy c = {0};
-    struct buf key = {0}, end = {0}, heads = buf_copy(from->string);
+    struct buf rows = {0}, key = {0}, heads = buf_copy(from->string);
     struct object o = *from;
-    if (from->objid) {
-        keys_sub(&key, from->slot, from->objid, (struct bytes){0});
-        keys_sub(&end, from->slot, from->objid + 1, (struct bytes){0});
-        (void)view_range(v, buf_bytes(&key), buf_bytes(&end), false, copy_row, &c);
-    }
-    if (c.too_large)
-        reply_error(out, "ERR the key is larger than 32 MiB, the limit of what can be copied");
-    bool ok = !v->missed && !c.too_large;
+    bool ok = !from->objid || read_rows(v, from, &rows, out);
     if (ok) {
         o.slot = to->slot;
         o.key = to->key;
@@ -135,11 +147,11 @@ bool collection_copy(struct view *v, const struct object *from, const struct obj
         if (o.objid) o.objid = view_new_objid(v);
         object_put_collection(v, to, &o);
     }
-    struct reader r = reader_of(buf_bytes(&c.rows));
+    struct reader r = reader_of(buf_bytes(&rows));
     while (ok && reader_left(&r)) {
         keys_sub(&key, o.slot, o.objid, reader_blob(&r));
         view_put(v, buf_bytes(&key), reader_blob(&r));
     }
-    buf_deinit(&c.rows), buf_deinit(&key), buf_deinit(&end), buf_deinit(&heads);
+    buf_deinit(&rows), buf_deinit(&key), buf_deinit(&heads);
     return ok;
 }

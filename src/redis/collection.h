@@ -62,6 +62,10 @@ static inline struct bytes collection_member(struct bytes key)
 /* Bytes that its rows take, or so; 0 if the view missed. */
 uint64_t collection_bytes(struct view *v, const struct object *o);
 
+#define COLLECTION_ERR_COPY                                                                        \
+    "ERR the key is larger than 32 MiB, the limit of what can be copied or moved to another "      \
+    "slot; nothing was changed. RENAME takes any size if both names have the same {tag}"
+
 /* Gives `to`'s key a copy of what `from` has, its expiry too. False: missed, or answered: it is too
  * large. */
 bool collection_copy(struct view *v, const struct object *from, const struct object *to,

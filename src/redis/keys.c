@@ -195,8 +195,7 @@ static bool contents_read(struct view *v, const struct object *from, struct cont
 {
     if (from->type == OBJECT_STRING) return content_read(v, from, 0, content_size(from), &c->bytes);
     if (!fields_each(v, from, 0, contents_field, c)) return false;
-    if (c->too_large)
-        reply_error(out, "ERR the key is larger than 32 MiB, the limit of what can be copied");
+    if (c->too_large) reply_error(out, COLLECTION_ERR_COPY);
     return !c->too_large;
 }
 
