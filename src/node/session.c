@@ -165,9 +165,8 @@ static bool is_ended(struct client *c, struct reply *out)
 /* Locks what it needs, then it is evaluated (txn_eval.c). COMMIT needs the row of its token. */
 static void command_start(struct transaction *t)
 {
-    uint32_t asked = 0;
     t->round++;
-    t->fetches = 0;
+    t->fetches = t->found = 0;
     t->spent = 0;
     t->finds_keys = false;
     map_deinit(&t->missed);
@@ -175,17 +174,7 @@ static void command_start(struct transaction *t)
         transaction_plan_more(t);
     else if (t->token.size)
         transaction_plan_token(t);
-    bool *fresh = mem_zalloc((t->parts + 1) * sizeof *fresh);
-    for (uint32_t i = 0; i < t->items; i++)
-        if (t->item[i].round == t->round) fresh[t->item[i].part] = true;
-    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++) {
-        if (!fresh[i]) continue;
-        buf_clear(&t->part[i].lo);
-        asked++;
-        transaction_event(t, TXN_EV_MORE, i);
-    }
-    mem_free(fresh);
-    if (!asked) transaction_evaluate(t);
+    if (!transaction_lock_round(t)) transaction_evaluate(t);
 }
 
 /* It begins when all that was sent before it is done (session_look). */

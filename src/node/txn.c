@@ -97,7 +97,6 @@ struct transaction *transaction_new(struct node *n, struct request *r)
     t->began_at = n->now;
     t->rows = rows_new();
     t->seed = prng_u64(&n->random);
-    t->wanted = UINT32_MAX;
     list_push(&n->txns, &t->link);
     return t;
 }

@@ -13,8 +13,9 @@ struct item {
     struct bytes key; /* in the request's arguments, or `token`, or its own */
     uint8_t mode;     /* enum lock_mode */
     uint32_t part;
-    uint32_t round; /* the last one that asked for more of it */
-    bool owned;     /* the key is the item's own copy */
+    uint32_t round;   /* the last one that asked for more of it */
+    uint32_t used_in; /* the last evaluation that came to it */
+    bool owned;       /* the key is the item's own copy */
 };
 
 /* What the coordinator has of one group. */
@@ -50,12 +51,15 @@ struct transaction {
     struct buf token; /* the key of its row (txn_row), if there is one: an item too */
     struct rows *rows;
     int64_t now_ms;
-    uint64_t seed;   /* of all its evaluations */
-    bool roams;      /* scripts came to keys that nobody had named */
-    uint32_t wanted; /* the part of the one that ended this evaluation; UINT32_MAX: none */
+    uint64_t seed; /* of all its evaluations */
+    bool roams;    /* scripts came to keys that nobody had named */
+    bool wants;    /* this evaluation came to keys that are not locked: those of this round */
+    uint32_t used; /* ... and before that, to so many that are */
+    uint32_t evaluations;
     /* Of the command that is evaluated: */
     uint64_t spent;    /* ns, in evaluations */
     bool finds_keys;   /* it comes to keys by itself, as scripts do */
+    uint32_t found;    /* ... so many locks were asked for in that way */
     struct map missed; /* hash of a collection -> how often a row of it was */
     struct buf reply, error;
     struct txn_trace *trace; /* NULL: nobody wants to see its path */
@@ -76,10 +80,8 @@ static inline bool transaction_idle(const struct transaction *t)
 void transaction_plan(struct transaction *t);
 /* Of an open one: the keys of the command that it has now come to those that it had. */
 void transaction_plan_more(struct transaction *t);
-/* While it is evaluated: another key, for the next evaluation. Returns the part that is asked for
- * it; if that is `wanted` already (UINT32_MAX: none), keys of other parts must wait. */
-uint32_t transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode,
-                              uint32_t wanted);
+/* While it is evaluated: another key, or more of one, in this round. */
+void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
 /* The row of the token that its COMMIT has. */
 void transaction_plan_token(struct transaction *t);
 /* Writes a part's locks that are asked for now, as they stand in the plan, into its `items`. */
@@ -92,6 +94,8 @@ struct item *transaction_item_of(const struct transaction *t, struct bytes key);
 
 /* txn_eval.c: evaluates it, and steps the machine by what came of that. */
 void transaction_evaluate(struct transaction *t);
+/* Asks all groups at once for the locks of this round. False: there are none. */
+bool transaction_lock_round(struct transaction *t);
 void transaction_open_view(struct transaction *t);
 
 /* txn.c */

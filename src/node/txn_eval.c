@@ -1,6 +1,7 @@
 /* Evaluating a transaction over several groups: the command, or EXEC with all of its own, on a view
  * over rows that the groups' leaders have handed out. What it misses is asked for, and all is
  * evaluated again; what it writes is cut up by group. */
+#include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/txn.h"
@@ -19,6 +20,8 @@
 #define NEAR_AFTER        4            /* rows of a collection: then twice as many come at once */
 #define NEAR_MAX          12           /* times */
 #define NEAR_BYTES        (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
+#define GUESS_AFTER       4   /* keys that a script has used: who needs few gets just those */
+#define GUESS_TIMES       16u /* as many locks may be asked for, on a guess (script/scout.c) */
 
 static void run(struct transaction *t, struct view *v, struct reply *out)
 {
@@ -176,17 +179,25 @@ static bool fits(const struct transaction *t, const struct view *v)
     return true;
 }
 
-/* A script came to a key: it must be locked. If it is not, the evaluation ends here, and comes back
+/* A script came to a key: it must be locked. If it is not, the evaluation is lost, and comes back
  * once it is. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct transaction *t = ctx;
     enum lock_mode mode = writes ? LOCK_EXCLUSIVE : LOCK_SHARED;
-    const struct item *item = transaction_item_of(t, key);
-    (void)v;
+    struct item *item = transaction_item_of(t, key);
+    bool planned = item && item->mode >= mode;
     t->finds_keys = true;
-    if (item && item->mode >= mode) return true;
-    t->wanted = transaction_plan_key(t, key, mode, t->wanted);
+    if (planned && !(t->wants && item->round == t->round)) {
+        if (!t->wants && item->used_in != t->evaluations) t->used++;
+        item->used_in = t->evaluations;
+        return true;
+    }
+    if (!t->wants) t->round++;
+    t->wants = true;
+    if (!planned) transaction_plan_key(t, key, mode), t->found++;
+    uint32_t most = t->used < GUESS_AFTER ? 0 : GUESS_TIMES * t->used;
+    v->guesses = most > t->found ? most - t->found : 0;
     return false;
 }
 
@@ -194,6 +205,17 @@ static void lock_more(struct transaction *t, uint32_t part)
 {
     buf_clear(&t->part[part].lo);
     transaction_event(t, TXN_EV_MORE, part);
+}
+
+bool transaction_lock_round(struct transaction *t)
+{
+    bool any = false, *fresh = mem_zalloc((t->parts + 1) * sizeof *fresh);
+    for (uint32_t i = 0; i < t->items; i++)
+        if (t->item[i].round == t->round) any = fresh[t->item[i].part] = true;
+    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
+        if (fresh[i]) lock_more(t, i);
+    mem_free(fresh);
+    return any;
 }
 
 /* What an evaluation lacks that missed: a key's lock, or rows. */
@@ -205,8 +227,8 @@ static void go_on(struct transaction *t, const struct view *v)
         refuse(t, "ERR the transaction came to too many keys that it had not declared, or parts of "
                   "large values, one after another; nothing was changed: declare keys, or do it in "
                   "parts");
-    else if (t->wanted != UINT32_MAX)
-        lock_more(t, t->wanted);
+    else if (t->wants)
+        (void)transaction_lock_round(t);
     else
         fetch_more(t, v);
 }
@@ -239,12 +261,17 @@ static void view_run(struct transaction *t, struct view *v)
     v->scripts = script_engine_runner(t->node->scripts.engine);
     v->touch = touch;
     v->touch_ctx = t;
-    t->wanted = UINT32_MAX;
+    t->wants = false;
+    t->used = 0;
+    t->evaluations++;
     uint64_t before = io_now(t->node->io);
     run(t, v, &out);
     t->spent += io_now(t->node->io) - before;
     if (t->trace) txn_trace_evaluated(t, v->missed ? "rows are missing" : "all commands are done");
     if (t->reply.size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
+    if (!t->wants) return;
+    ASSERT(v->missed);         /* INV-SCRIPT-4 */
+    v->refused = VIEW_ALLOWED; /* what is in the plan must be locked, whatever comes of it */
 }
 
 static void view_open(struct transaction *t, struct view *v)

@@ -180,19 +180,13 @@ void transaction_plan_more(struct transaction *t)
     if (r->command->flags & CMD_DENYOOM) t->free_of_room = false;
 }
 
-uint32_t transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode,
-                              uint32_t wanted)
+void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode)
 {
     struct planning p = {t, mode};
-    if (wanted == UINT32_MAX)
-        t->round++;
-    else if (transaction_part_of(t, t->node->slot_group[slot_of(key)]) != wanted)
-        return wanted;
     t->roams = true;
     join_key(&p, key);
     struct item *item = transaction_item_of(t, key);
     if (item->part == UINT32_MAX) item->part = join_part(t, t->node->slot_group[slot_of(key)]);
-    return item->part;
 }
 
 /* Behind all keys. */

@@ -117,6 +117,7 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     const struct buf *reply = v->reply;
     size_t reply_max = v->reply_max;
     (void)command_keys(c, a, touch_key, &touching);
+    if (v->missed && scout_guess(e, c)) return;
     if (!v->missed) {
         v->reply = &e->reply;
         v->reply_max = e->limits.memory;
@@ -125,6 +126,7 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
         v->reply_max = reply_max;
     }
     if (v->missed) (void)engine_end(e, L, END_VIEW);
+    scout_note(&e->scout, c, buf_bytes(&e->reply));
 }
 
 static int call(lua_State *L, bool raise)
@@ -231,7 +233,8 @@ static int api_log(lua_State *L)
         buf_append(&e->text, text, size);
     }
     engine_charge(e, L, 1000);
-    if (e->host.log) e->host.log(e->host.ctx, (enum script_log)level, buf_bytes(&e->text));
+    if (e->host.log && !e->scout.on)
+        e->host.log(e->host.ctx, (enum script_log)level, buf_bytes(&e->text));
     return 0;
 }
 

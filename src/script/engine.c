@@ -46,7 +46,7 @@ static bool may_take(struct script_engine *e, uint64_t steps)
     e->steps += steps;
     if (e->ending || e->steps < e->look_at) return !e->ending;
     e->look_at = e->steps + e->stride;
-    if (e->steps > e->limits.steps)
+    if (e->steps > e->limits.steps || (e->scout.on && e->steps > e->scout.until))
         e->ending = END_STEPS;
     else if (e->host.now && e->host.now(e->host.ctx) - e->began > e->limits.time_ns)
         e->ending = END_TIME;
@@ -140,6 +140,7 @@ static bool run_bounded(struct script_engine *e, lua_CFunction fn)
     e->random = RANDOM_UNSEEDED;
     e->used_max = e->used + e->limits.memory;
     json_begin(&e->json);
+    scout_begin(&e->scout);
     engine_watch(e, e->lua);
     e->unbounded = false;
     bool fine = lua_cpcall(e->lua, fn, NULL) == 0;
@@ -308,6 +309,7 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
     e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
     e->read_only = call->read_only;
     bool fine = run_bounded(e, run_protected);
+    scout_end(&e->scout, v);
     ASSERT(e->ending != END_VIEW || v->missed);
     if (!fine && !v->missed) run_failed(e, effects, before);
     run_end(e);
@@ -352,6 +354,7 @@ void script_engine_free(struct script_engine *e)
     if (e->lua) lua_close(e->lua);
     map_deinit(&e->by_hash), map_deinit(&e->by_sha);
     buf_deinit(&e->reply), buf_deinit(&e->text);
+    scout_deinit(&e->scout);
     mem_free(e->args);
     mem_free(e);
 }

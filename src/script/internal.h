@@ -3,6 +3,7 @@
  *   sandbox.c  what scripts can reach            api.c      redis.call and the other redis.*
  *   convert.c  replies to Lua values and back    library.c  what a library registers
  *   guard.c    Lua's functions, made safe        match.c    string.find and its like
+ *   scout.c    which keys a run will come to
  *   json.c, msgpack.c, pack.c, bit.c  cjson, cmsgpack, struct, bit
  *
  * Lua's stack does not grow by itself: who pushes more than LUA_MINSTACK values asks first. */
@@ -52,6 +53,19 @@ struct json_options {
     enum { JSON_INVALID_ERROR, JSON_INVALID_ON, JSON_INVALID_NULL } invalid;
 };
 
+#define SCOUT_SAMPLES 16
+struct scout {
+    bool on;                  /* the run is one */
+    uint32_t commands;        /* that were really done */
+    uint32_t guesses;         /* the view's, at the last guess */
+    uint64_t patience, until; /* steps that it has for a new key; at which it ends */
+    uint32_t samples;
+    struct {
+        const struct command *command;
+        struct buf reply; /* its last */
+    } sample[SCOUT_SAMPLES];
+};
+
 struct script_engine {
     struct script_runner runner; /* first */
     struct script_host host;
@@ -81,6 +95,7 @@ struct script_engine {
     uint64_t random; /* math.random's 48 bits; RANDOM_UNSEEDED */
     uint32_t registered;
     struct json_options json;
+    struct scout scout;
 
     struct bytes *args; /* of the command that is called */
     uint32_t args_capacity;
@@ -134,6 +149,15 @@ void guard_libraries(lua_State *L);
 void api_push(lua_State *L); /* the table `redis` */
 /* Raises {err = text}, without a place. */
 int api_error(lua_State *L, const char *text);
+
+/* scout.c */
+void scout_begin(struct scout *s);                                             /* with each run */
+void scout_note(struct scout *s, const struct command *c, struct bytes reply); /* it was done */
+/* The view has missed as the command's keys were announced. True: the run goes on all the same,
+ * with the reply in e->reply. */
+bool scout_guess(struct script_engine *e, const struct command *c);
+void scout_end(const struct scout *s, struct view *v);
+void scout_deinit(struct scout *s);
 
 /* convert.c */
 void convert_to_lua(struct script_engine *e, lua_State *L, struct bytes reply);

@@ -54,6 +54,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->scripts = NULL;
     v->ahead = NULL;
     v->touch = NULL;
+    v->guesses = 0;
     v->hold = NULL;
     v->config = (struct bytes){0};
 }

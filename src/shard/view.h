@@ -88,6 +88,7 @@ struct view {
     uint64_t work, work_max;        /* ns, or so, that it has taken; and may (view_begin: any) */
     view_toucher *touch;            /* the runner's; NULL after view_begin: any key will do */
     void *touch_ctx;
+    uint32_t guesses; /* set by `touch` as it says no: so many more keys it would take on a guess */
 
     struct buf
         effects; /* encoded effects in order of calls (shard/effects.h): what the runner proposes */

@@ -225,6 +225,76 @@ TEST(a_script_that_waits_is_killed)
     cluster_deinit(&c);
 }
 
+/* ---- many keys that were not declared ---- */
+
+/* How often it was evaluated at its coordinator. */
+static int runs_of(struct client *k, const char *script)
+{
+    static const char word[] = "rows are missing";
+    struct buf reply = {0};
+    int runs = 1;
+    client_say(k, "TRACE EVAL \"%s\" 0", script);
+    struct bytes r = client_reply(k, &reply);
+    for (size_t i = 0; i < r.size; i++)
+        runs += bytes_begins(bytes_of(r.data + i, r.size - i), word);
+    buf_deinit(&reply);
+    return runs;
+}
+
+#define FILL "for i = 1, 1000 do redis.call('set', 'k' .. i, i) end"
+#define SUM  "local s = 0 for i = 1, 1000 do s = s + redis.call('get', 'k' .. i) end return s"
+
+TEST(a_thousand_keys_are_locked_in_a_few_rounds)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    assert_in_range(runs_of(k, FILL), 2, 8);
+    assert_in_range(runs_of(k, SUM), 2, 8);
+    client_says(k, "EVAL \"" SUM "\" 0", ":500500\r\n");
+    cluster_deinit(&c);
+}
+
+/* INV-SCRIPT-4. Only a scout ever sees that k<i> is not i. */
+TEST(nothing_comes_of_a_wrong_guess)
+{
+    static const char *const misled[] = {"return 0", "error('no')", "redis.call('set', 'k1', 0)",
+                                         "redis.call('set', 'wrong' .. i, 1)", "while true do end"};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "EVAL \"" FILL "\" 0", "$-1\r\n");
+    for (size_t i = 0; i < 2 * sizeof misled / sizeof *misled; i++) {
+        if (i % 2) client_says(k, "BEGIN", "+OK\r\n");
+        client_say(k,
+                   "EVAL \"redis.call('set', 'k1', 1) for i = 1, 50 do if redis.call('get', 'k' .. "
+                   "i) + 0 ~= i then %s end end return 1\" 0",
+                   misled[i / 2]);
+        client_expect(k, ":1\r\n");
+        if (i % 2) client_says(k, "COMMIT", "+OK\r\n");
+        client_says(k, "GET k1", "$1\r\n1\r\n");
+        client_says(k, "DBSIZE", ":1000\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_key_that_was_guessed_is_read_under_its_lock)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *holder = client_open(&c, 0);
+    client_says(k, "EVAL \"" FILL "\" 0", "$-1\r\n");
+    client_says(holder, "BEGIN", "+OK\r\n");
+    client_says(holder, "INCR k700", ":701\r\n");
+    client_say(k, "EVAL \"" SUM "\" 0");
+    cluster_run(&c, 500);
+    assert_int_equal(k->got.size, 0);
+    client_says(holder, "INCR k2", ":3\r\n"); /* it is older: the script begins again */
+    client_says(holder, "COMMIT", "+OK\r\n");
+    client_expect(k, ":500502\r\n");
+    cluster_deinit(&c);
+}
+
 /* ---- what is loaded ---- */
 
 TEST(a_script_loaded_anywhere_is_known_everywhere)
