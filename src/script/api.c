@@ -117,6 +117,7 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     const struct buf *reply = v->reply;
     size_t reply_max = v->reply_max;
     (void)command_keys(c, a, touch_key, &touching);
+    if (v->missed && scout_guess(e, c)) return;
     if (!v->missed) {
         v->reply = &e->reply;
         v->reply_max = e->limits.memory;
@@ -125,6 +126,7 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
         v->reply_max = reply_max;
     }
     if (v->missed) (void)engine_end(e, L, END_VIEW);
+    scout_note(&e->scout, c, buf_bytes(&e->reply));
 }
 
 static int call(lua_State *L, bool raise)
@@ -157,6 +159,7 @@ static int call(lua_State *L, bool raise)
                               "ERR Write commands are not allowed from read-only scripts.");
         if (command_check_keys(c, &a, &out)) run_command(e, L, c, &a);
     }
+    lua_settop(L, 0); /* the arguments may be as many as a stack takes */
     convert_to_lua(e, L, buf_bytes(&e->reply));
     bool failed = e->reply.size && e->reply.data[0] == '-';
     return raise && failed ? lua_error(L) : 1;
@@ -230,7 +233,8 @@ static int api_log(lua_State *L)
         buf_append(&e->text, text, size);
     }
     engine_charge(e, L, 1000);
-    if (e->host.log) e->host.log(e->host.ctx, (enum script_log)level, buf_bytes(&e->text));
+    if (e->host.log && !e->scout.on)
+        e->host.log(e->host.ctx, (enum script_log)level, buf_bytes(&e->text));
     return 0;
 }
 
@@ -281,7 +285,7 @@ static void push_common(lua_State *L)
                                    {"set_repl", api_set_repl},
                                    {NULL, NULL}};
     lua_createtable(L, 0, 24);
-    luaL_setfuncs(L, fns, 0);
+    luaL_register(L, NULL, fns);
     set_number(L, "LOG_DEBUG", SCRIPT_LOG_DEBUG);
     set_number(L, "LOG_VERBOSE", SCRIPT_LOG_VERBOSE);
     set_number(L, "LOG_NOTICE", SCRIPT_LOG_NOTICE);

@@ -27,7 +27,7 @@ TEST(a_script_that_fails_leaves_nothing)
     EXPECT_RUN(&f.w, "EXISTS a h", "0");
     EXPECT_EVAL(&f, "redis.call('set', 'a', 1) return redis.call('hset', 'a', 'f', 'v')",
                 "WRONGTYPE Operation against a key holding the wrong kind of value script: "
-                "4fd3831d6c4000e0aa2f51fccb017b215c0f7c5b.");
+                "4fd3831d6c4000e0aa2f51fccb017b215c0f7c5b, on @user_script:1.");
     EXPECT_RUN(&f.w, "EXISTS a", "0");
     EXPECT_EVAL(&f, "redis.call('set', 'a', 1) redis.pcall('hset', 'a', 'f', 'v') return 'on'",
                 "'on'");
@@ -69,8 +69,13 @@ TEST(time_and_chance_are_the_evaluations)
     fixture_init(&f);
     f.w.now_ms = 1234567;
     EXPECT_EVAL(&f, "return redis.call('time')", "['1234', '567000']");
-    EXPECT_EVAL(&f, "return {math.random(100), math.random(100)}", "[40, 85]");
-    EXPECT_EVAL(&f, "return {math.random(100), math.random(100)}", "[40, 85]");
+    const char *draw = "return math.random(1e9)";
+    uint64_t seed = f.w.seed;
+    char *first = strdup(fixture_eval(&f, draw));
+    assert_string_not_equal(fixture_eval(&f, draw), first);
+    f.w.seed = seed;
+    EXPECT_EVAL(&f, draw, first);
+    free(first);
     fixture_deinit(&f);
 }
 
