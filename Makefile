@@ -22,7 +22,7 @@ FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program run test quick sim soak canary fuzz bench check format install clean deps help
+.PHONY: all program run test quick sim soak upgrade-test canary fuzz bench check format install clean deps help
 all: $(BUILD)/build.ninja
 	@ninja -C $(BUILD)
 	@ln -sfn src/cli/synod $(SYNOD)
@@ -55,6 +55,13 @@ sim: program
 
 soak: program
 	$(SYNOD) sim --soak-hours $(SOAK_HOURS)
+
+# Builds the version before out of this repository's history.
+BEFORE = build/before-$(shell cut -c1-12 tests/before/commit)
+upgrade-test: program
+	test -d $(BEFORE) || { git archive --prefix=$(BEFORE)/ $$(cat tests/before/commit) | tar -x; }
+	$(MAKE) -C $(BEFORE) program VARIANT=release
+	tests/real/upgrade.py $(SYNOD) --before $(BEFORE)/build/synod
 
 canary: all
 	tools/canary

@@ -1,5 +1,5 @@
 project('synod', ['c', 'cpp'],
-  version: '0.1.0',
+  version: '0.9.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0',
   default_options: ['c_std=gnu11', 'cpp_std=gnu++17', 'warning_level=2', 'buildtype=release',
@@ -10,7 +10,7 @@ add_project_arguments(cc.get_supported_arguments(
   '-Wshadow', '-Wconversion', '-Wstrict-prototypes', '-Wmissing-prototypes', '-Wvla',
   '-Wno-sign-conversion', '-Wno-missing-field-initializers', '-Wno-string-conversion', '-Wno-string-concatenation', '-fno-strict-aliasing',
   '-fno-omit-frame-pointer'), language: 'c')
-add_project_arguments('-D_GNU_SOURCE', language: 'c')
+add_project_arguments('-D_GNU_SOURCE', '-DSYNOD_VERSION="@0@"'.format(meson.project_version()), language: 'c')
 add_project_arguments('-Wshadow', '-Wno-unused-parameter', '-fno-omit-frame-pointer', language: 'cpp')
 
 inc = include_directories('src')

@@ -158,6 +158,8 @@ enum mutant {
     MUTANT_WORD_HASTY = 182, /* nil is said before all groups were heard */
     /* what is sent again (src/node/call) */
     MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
+    /* versions (src/node/fleet) */
+    MUTANT_LEVEL_HASTY = 186, /* the level rises while a node is away */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -5,8 +5,7 @@ cli_sources = files('options.c', 'client.c', 'process.c', 'cluster.c', 'server.c
   'picture.c', 'trace_picture.c', 'link.c', 'example.c', 'job_view.c', 'job_bars.c', 'job_words.c', 'job_result.c', 'job_print.c')
 cli_main = files('main.c', 'cluster_cmd.c', 'server_cmd.c', 'serve.c', 'aside.c', 'demo.c', 'demo_kill.c', 'demo_ring.c', 'demo_bank.c', 'demo_check.c', 'demo_jobs.c', 'demo_script.c', 'demo_types.c', 'demo_dask.c', 'bench.c',
   'node_cmd.c', 'group_cmd.c', 'recover_cmd.c', 'job_cmd.c', 'job_run.c', 'dump_reader.c', 'importer.c', 'import_cmd.c', 'dump_file.c', 'exporter.c', 'export_cmd.c')
-cli_args = ['-DSYNOD_VERSION="@0@"'.format(meson.project_version()),
-            '-DSYNOD_DATADIR="@0@"'.format(get_option('prefix') / get_option('datadir') / 'synod')]
+cli_args = ['-DSYNOD_DATADIR="@0@"'.format(get_option('prefix') / get_option('datadir') / 'synod')]
 foreach command : ['explain', 'log', 'sim']
   if fs.exists(command + '.c') and (command != 'sim' or is_variable('sim_dep'))
     cli_main += files(command + '.c')

@@ -127,6 +127,8 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
          .help = "without password or secret, be there for this machine only (yes)"},
         {"witness", OPTION_FLAG, &o->witness,
          .help = "with --join: hold votes and a log, and no data"},
+        {"hold-level", OPTION_FLAG, &o->hold_level,
+         .help = "in an upgrade: use nothing new yet, so that the version before can come back"},
         {"restored", OPTION_FLAG, &o->restored,
          .help = "the disks of all nodes were set back; what they have is what counts"},
         {"groups", OPTION_NUMBER, &groups, 1, 16384, .value = "N",

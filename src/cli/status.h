@@ -8,7 +8,7 @@
  * {
  *   "cluster": {
  *     "id": "0123456789abcdef",     16 hex digits, made at founding
- *     "version": "0.1.0",           of the answering node
+ *     "version": "0.9.0",           of the answering node
  *     "epoch": 1,                   of the cluster map; 0: it is not written yet
  *     "state": "ok",                "ok": every group has a leader that serves; "degraded": that,
  *                                   but a replica is down or rebuilt; "failing": some group has

@@ -53,7 +53,9 @@ struct node_config {
     uint8_t read_mode; /* enum node_read_mode */
     bool redirect;     /* answer -MOVED for keys that are led elsewhere, instead of forwarding */
     struct bytes secret; /* that nodes prove to each other; borrowed until node_free; empty: none */
-    const char *password;       /* of clients (requirepass); may be NULL */
+    const char *password; /* of clients (requirepass); may be NULL */
+    bool
+        hold_level; /* it says that it can no more than the version before, so that can come back */
     bool protected_mode;        /* without a password only clients on this machine are served */
     struct engine *engine;      /* opened by the caller, closed by it after node_free */
     uint64_t log_segment_bytes; /* 0: 64 MiB */

@@ -45,6 +45,7 @@ enum cmd_flag {
     CMD_NOPAUSE = 1 << 22,   /* CLIENT PAUSE does not hold it back */
     CMD_LIBRARY = 1 << 23,   /* about libraries of functions */
     CMD_NOAUTH = 1 << 24,    /* for who has not given the password yet */
+    CMD_SCRIPTED = 1 << 25,  /* a local one that scripts may call all the same */
 };
 
 /* The few that a node does something about, beside running them. */
@@ -62,6 +63,10 @@ enum cmd_kind {
     CMD_IS_SCRIPT_EXISTS,
     CMD_IS_SCRIPT_FLUSH,
     CMD_IS_RESTORE,
+    CMD_IS_ECHO, /* or PING. These are CMD_SCRIPTED */
+    CMD_IS_TIME,
+    CMD_IS_SELECT,
+    CMD_IS_SAMPLE,
     /* of nodes */
     CMD_IS_BATCH, /* what stood between MULTI and EXEC (redis/multi.h) */
     CMD_IS_ONCE,  /* redis/once.h */
@@ -85,6 +90,7 @@ enum cmd_spread {
                           nil: RANDOMKEY */
     CMD_SPREAD_CURSOR, /* SCAN: from the group of the cursor's slot on, until COUNT keys were looked
                           at */
+    CMD_SPREAD_DELETE, /* DELMATCH: page by page of a SCAN, and what each has found is deleted */
 };
 
 /* Visits the keys of a request; false: its arguments do not fit. */
@@ -111,6 +117,7 @@ struct command {
     char awaits;
     int8_t timeout; /* the argument that says for how many seconds, or from the end; 0: BLOCK ms */
     uint8_t kind;   /* enum cmd_kind */
+    uint8_t level;  /* of the cluster, from which on all nodes know it (ring/ring.h) */
 };
 
 /* All rows, one array a type (redis/types.h). */
@@ -136,6 +143,10 @@ void command_full_name(const struct command *c, char out[COMMAND_NAME_MAX]);
  * how many there are. What nodes send each other is not among them. */
 typedef void command_each(void *ctx, const struct command *c);
 size_t command_children(const struct command *c, command_each *each, void *ctx);
+static inline bool command_arity_fits(const struct command *c, const struct cmd_args *a)
+{
+    return c->arity >= 0 ? a->count == (uint32_t)c->arity : a->count >= (uint32_t)-c->arity;
+}
 /* True if the count fits; else writes Redis's "wrong number of arguments for 'x' command". */
 bool command_check_arity(const struct command *c, const struct cmd_args *a, struct reply *out);
 /* True if no key is longer than COMMAND_KEY_MAX; else writes an error that names the limit. */

@@ -14,6 +14,10 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
     if (g->stranger && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & CMD_JOINED))
         return REFUSE(TEXT_NOT_JOINED);
+    if (c->level > g->level)
+        return REFUSE("ERR '%s' is there once all nodes are upgraded: it needs level %u, and the "
+                      "cluster is at %u (INFO server)",
+                      c->name, c->level, g->level);
     return true;
 }
 
@@ -48,6 +52,21 @@ static bool may_go(const struct gate *g, const struct command *c, const struct c
     }
 }
 
+/* In the words that Redis has for scripts. */
+static bool may_call(const struct gate *g, const struct command *c, const struct cmd_args *a,
+                     struct reply *out)
+{
+    if (!c || c->flags & CMD_INTERNAL)
+        return REFUSE("ERR Unknown Redis command called from script");
+    if (!command_arity_fits(c, a))
+        return REFUSE("ERR Wrong number of args calling Redis command from script");
+    if (!(c->flags & CMD_SCRIPTED) && (!multi_takes(c) || c->flags & CMD_NOSCRIPT))
+        return REFUSE("ERR This Redis command is not allowed from script");
+    if (g->read_only && c->flags & CMD_WRITE)
+        return REFUSE("ERR Write commands are not allowed from read-only scripts.");
+    return true;
+}
+
 static bool may_trace(const struct command *c, struct reply *out)
 {
     if (c->kind == CMD_IS_EXEC || multi_takes(c)) return true;
@@ -75,6 +94,7 @@ bool gate_admits(const struct gate *g, const struct command *c, const struct cmd
                  struct reply *out)
 {
     struct cmd_args rest;
+    if (g->way == GATE_SCRIPT && !may_call(g, c, a, out)) return false;
     if (!may_ask(g, c, a, out)) return false;
     const struct command *inner = gate_inner(c, a, &rest);
     if (rest.v == a->v) return may_go(g, c, c, out);

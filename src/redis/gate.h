@@ -7,11 +7,12 @@
 
 #include "redis/command.h"
 
-enum gate_way { GATE_CLIENT, GATE_MULTI, GATE_BEGIN, GATE_PEER };
+enum gate_way { GATE_CLIENT, GATE_MULTI, GATE_BEGIN, GATE_SCRIPT, GATE_PEER };
 
 struct gate {
     enum gate_way way;
-    bool read_only; /* BEGIN READ ONLY */
+    bool read_only; /* BEGIN READ ONLY, EVAL_RO */
+    uint8_t level;  /* of the cluster */
     bool stranger;  /* has not given the password */
     bool unjoined;  /* the node knows no groups yet */
 };

@@ -221,6 +221,69 @@ static void cmd_lmove(struct view *v, const struct cmd_args *a, struct reply *ou
     move(v, a, from_left, to_left, a->count == 6, out);
 }
 
+struct many {
+    bool from_left, to_left, exactly, one_by_one;
+    int64_t count;
+};
+
+static bool parse_many(const struct cmd_args *a, struct many *m, struct reply *out)
+{
+    *m = (struct many){.count = 1};
+    bool sound = parse_side(a->v[3], &m->from_left) && parse_side(a->v[4], &m->to_left);
+    if (sound && a->count == 5) return true;
+    if (!sound || a->count != 8) return reply_error(out, ERR_SYNTAX), false;
+    m->exactly = bytes_equal_nocase(a->v[5], "exactly");
+    m->one_by_one = bytes_equal_nocase(a->v[7], "obo");
+    if (!(m->exactly || bytes_equal_nocase(a->v[5], "count")) ||
+        !(m->one_by_one || bytes_equal_nocase(a->v[7], "bulk")))
+        return reply_error(out, ERR_SYNTAX), false;
+    if (bytes_to_i64(a->v[6], &m->count) && m->count > 0) return true;
+    return reply_error(out, "ERR count should be greater than 0"), false;
+}
+
+/* All leave before any comes, also where both lists are one. The reply has them as they stand in
+ * the end. */
+static void move_many(struct elements *from, struct elements *to, const struct many *m,
+                      struct reply *out)
+{
+    uint64_t count = (uint64_t)m->count < from->count ? (uint64_t)m->count : from->count;
+    uint64_t first = m->from_left ? 0 : from->count - count;
+    bool turned = m->one_by_one && m->from_left == m->to_left;
+    struct elements_place p;
+    struct buf items = {0};
+    reply_array(out, count);
+    bool ok = elements_at(from, turned ? first + count - 1 : first, &p);
+    for (uint64_t n = count; ok;
+         ok = turned ? elements_previous(from, &p) : elements_next(from, &p)) {
+        reply_bulk(out, p.value);
+        buf_blob(&items, p.value);
+        if (--n == 0) break;
+    }
+    ok = ok && elements_remove(from, first, count);
+    uint64_t rank = m->to_left ? 0 : to->count;
+    for (struct reader r = reader_of(buf_bytes(&items)); ok && reader_left(&r); rank++) {
+        (void)elements_at(to, rank, &p);
+        ok = elements_insert(to, &p, (struct bytes){0}, reader_blob(&r));
+    }
+    buf_deinit(&items);
+}
+
+/* LMOVEM source destination LEFT|RIGHT LEFT|RIGHT [COUNT|EXACTLY count OBO|BULK] */
+static void cmd_lmovem(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c, d;
+    struct many m;
+    if (!parse_many(a, &m, out) || !list_get(v, a->v[1], &c, out)) return;
+    if (c.map[0].count < (m.exactly ? (uint64_t)m.count : 1)) {
+        reply_nil_array(out);
+        return collection_end(&c);
+    }
+    if (!list_get(v, a->v[2], &d, out)) return collection_end(&c);
+    move_many(&c.map[0], bytes_equal(a->v[1], a->v[2]) ? &c.map[0] : &d.map[0], &m, out);
+    collection_end(&c);
+    collection_end(&d);
+}
+
 static void cmd_rpoplpush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     move(v, a, false, true, a->count == 4, out);
@@ -479,6 +542,12 @@ const struct command lists_commands[] = {
      .fn = cmd_lmove, .since = "6.2.0", .complexity = "O(log N)",
      .summary = "Moves an item from one end of a list to an end of another, or of the same",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT>"},
+    {"lmovem", NULL, -5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1, .group = "list",
+     .fn = cmd_lmovem, .level = 1, .since = "8.10.0",
+     .complexity = "O(N) where N is the number of items moved",
+     .summary =
+         "Moves items from one end of a list to an end of another, one by one or as they stand",
+     .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT> [<COUNT|EXACTLY> count <OBO|BULK>]"},
     {"lmpop", NULL, -4, CMD_WRITE | CMD_NUMKEYS, .first = 1, .step = 1, .group = "list",
      .fn = cmd_lmpop, .since = "7.0.0",
      .complexity = "O(N + M) where N is the number of keys and M of items",

@@ -7,10 +7,10 @@
         name, NULL, arity, CMD_LOCAL | (flags), 0, 0, 0, CMD_SPREAD_NONE, NULL, group, since,      \
             complexity, summary, syntax, __VA_ARGS__                                               \
     }
-#define SUB(name, parent, arity, flags, group, since, complexity, summary, syntax)                 \
+#define SUB(name, parent, arity, flags, group, since, complexity, summary, syntax, ...)            \
     {                                                                                              \
         name, parent, arity, CMD_LOCAL | (flags), 0, 0, 0, CMD_SPREAD_NONE, NULL, group, since,    \
-            complexity, summary, syntax                                                            \
+            complexity, summary, syntax, __VA_ARGS__                                               \
     }
 /* What changes a Redis Cluster by hand; an error that names synod's command for it. */
 #define REFUSED(name, arity, syntax)                                                               \
@@ -158,8 +158,8 @@ const struct command local_commands[] = {
         "Show helpful text about the different subcommands", ""),
     SUB("loadaof", "debug", 2, CMD_LOADING, "server", "1.0.0", "O(1)",
         "Accepted: what is acknowledged is on disk", ""),
-    SUB("protocol", "debug", 3, CMD_LOADING, "server", "6.0.0", "O(1)",
-        "A reply of each kind, for tests of clients", "type"),
+    SUB("protocol", "debug", 3, CMD_SCRIPTED | CMD_LOADING, "server", "6.0.0", "O(1)",
+        "A reply of each kind, for tests of clients", "type", .kind = CMD_IS_SAMPLE),
     SUB("quicklist-packed-threshold", "debug", 3, CMD_LOADING, "server", "7.0.0", "O(1)",
         "Accepted: lists have no such nodes", "size"),
     SUB("reload", "debug", -2, CMD_LOADING, "server", "1.0.0", "O(1)",
@@ -170,10 +170,17 @@ const struct command local_commands[] = {
         "Accepted: scripts may call DEBUG PROTOCOL all the same", "<0 | 1>"),
     SUB("sleep", "debug", 3, CMD_NOMULTI | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "server",
         "1.0.0", "O(1)", "Answer after this many seconds, a decimal fraction", "seconds"),
+    {"delmatch", NULL, 2,
+     CMD_LOCAL | CMD_WRITE | CMD_JOINED | CMD_NOMULTI | CMD_NOBEGIN | CMD_NOSCRIPT,
+     .spread = CMD_SPREAD_DELETE, .group = "generic", .since = "synod 0.9",
+     .complexity = "O(N) where N is the number of all keys",
+     .summary = "Deletes the keys that match, some hundred at a time while others are served; how "
+                "many. Not atomic",
+     .syntax = "pattern"},
     LOCAL("discard", 1, CMD_UNQUEUED | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "transactions",
           "2.0.0", "O(N) where N is the number of queued commands", "Discards a transaction", ""),
-    LOCAL("echo", 2, CMD_LOADING | CMD_FAST, "connection", "1.0.0", "O(1)", "Echo the given string",
-          "message"),
+    LOCAL("echo", 2, CMD_SCRIPTED | CMD_LOADING | CMD_FAST, "connection", "1.0.0", "O(1)",
+          "Echo the given string", "message", .kind = CMD_IS_ECHO),
     LOCAL("exec", 1, CMD_UNQUEUED | CMD_NOSCRIPT | CMD_LOADING, "transactions", "1.2.0",
           "Depends on commands in the transaction", "Executes all commands in a transaction", "",
           .kind = CMD_IS_EXEC),
@@ -251,8 +258,8 @@ const struct command local_commands[] = {
         ""),
     LOCAL("multi", 1, CMD_NOBEGIN | CMD_UNQUEUED | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST,
           "transactions", "1.2.0", "O(1)", "Starts a transaction", ""),
-    LOCAL("ping", -1, CMD_LOADING | CMD_FAST, "connection", "1.0.0", "O(1)", "Ping the server",
-          "[message]"),
+    LOCAL("ping", -1, CMD_SCRIPTED | CMD_LOADING | CMD_FAST, "connection", "1.0.0", "O(1)",
+          "Ping the server", "[message]", .kind = CMD_IS_ECHO),
     LOCAL("quit", -1, CMD_NOAUTH | CMD_UNQUEUED | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST,
           "connection", "1.0.0", "O(1)", "Close the connection", ""),
     LOCAL("readonly", -1, CMD_LOADING | CMD_FAST, "cluster", "3.0.0", "O(1)",
@@ -274,8 +281,8 @@ const struct command local_commands[] = {
     LOCAL("savepoint", 2, CMD_NOMULTI | CMD_NOSCRIPT | CMD_LOADING | CMD_FAST, "transactions",
           "synod 0.1", "O(1)", "Names a point of a transaction that ROLLBACK TO goes back to",
           "name"),
-    LOCAL("select", 2, CMD_LOADING | CMD_FAST, "connection", "1.0.0", "O(1)",
-          "Change the selected database: there is only 0", "index"),
+    LOCAL("select", 2, CMD_SCRIPTED | CMD_LOADING | CMD_FAST, "connection", "1.0.0", "O(1)",
+          "Change the selected database: there is only 0", "index", .kind = CMD_IS_SELECT),
     LOCAL("shutdown", -1, CMD_NOMULTI | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "server", "1.0.0",
           "O(1)", "Shut the node down (nothing acknowledged is lost, whatever is said of saving)",
           "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"),
@@ -334,8 +341,8 @@ const struct command local_commands[] = {
     SUB("status", "synod", -2, CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of groups", "Nodes, groups, leaders, lag and disk, as JSON",
         "[group]"),
-    LOCAL("time", 1, CMD_LOADING | CMD_FAST, "server", "2.6.0", "O(1)",
-          "Return the current server time", ""),
+    LOCAL("time", 1, CMD_SCRIPTED | CMD_LOADING | CMD_FAST, "server", "2.6.0", "O(1)",
+          "Return the current server time", "", .kind = CMD_IS_TIME),
     LOCAL("trace", -2, CMD_NOBEGIN | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.1",
           "The command's",
           "Run a command, or EXEC, and return its path with times: leader, accepted, chosen, "

@@ -261,6 +261,21 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out);
 
+/* LEVEL n: all nodes can work at it. */
+static void map_level(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct change c;
+    int64_t level;
+    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &level)) return;
+    if (level > c.settings.level && level <= RING_LEVEL) {
+        c.settings.level = (uint8_t)level;
+        c.settings.epoch++;
+        c.changed = true;
+        change_end(&c);
+    }
+    reply_ok(out);
+}
+
 static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     static const struct {
@@ -269,7 +284,8 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     } part[] = {{"boot", map_boot},     {"join", map_join},     {"state", map_state},
                 {"report", map_report}, {"target", map_target}, {"born", map_born},
                 {"leader", map_leader}, {"split", cmd_group},   {"merge", map_merge},
-                {"sealed", map_sealed}, {"open", map_open},     {"merged", map_merged}};
+                {"sealed", map_sealed}, {"open", map_open},     {"merged", map_merged},
+                {"level", map_level}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

@@ -135,8 +135,7 @@ void command_full_name(const struct command *c, char out[COMMAND_NAME_MAX])
 bool command_check_arity(const struct command *c, const struct cmd_args *a, struct reply *out)
 {
     char name[COMMAND_NAME_MAX];
-    if (c->arity >= 0 ? a->count == (uint32_t)c->arity : a->count >= (uint32_t)-c->arity)
-        return true;
+    if (command_arity_fits(c, a)) return true;
     command_full_name(c, name);
     reply_errorf(out, "ERR wrong number of arguments for '%s' command", name);
     return false;

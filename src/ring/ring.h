@@ -21,6 +21,11 @@
 #define RING_ADDRESS    64
 #define RING_ZONE       32
 
+/* Versions live together by the cluster's level: what is new on the wire, in the log or on disk is
+ * used only from the level on that brought it, which rises once every node says that it can, and
+ * never falls. docs/FORMAT.md, "Levels", says what each has. */
+#define RING_LEVEL 1 /* the highest that this version knows */
+
 enum ring_node_state {
     RING_NODE_FREE,     /* no such node */
     RING_NODE_JOINING,  /* has a row, was not yet heard of */
@@ -73,6 +78,7 @@ struct ring_settings {
     uint32_t replicas;   /* voters a group is to have, as far as there are nodes */
     uint32_t next_group; /* the lowest group id never given out */
     uint16_t next_node;
+    uint8_t level;
     uint32_t grace_ms;   /* DOWN for longer is GONE */
     uint32_t moves_max;  /* groups that change members at once */
     uint64_t split_keys; /* a group with more keys than this is split; 0: never */

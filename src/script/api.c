@@ -1,6 +1,7 @@
 /* The table `redis`. */
 #include "base/mem.h"
 #include "script/internal.h"
+#include "redis/gate.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -76,35 +77,23 @@ static void touch_key(void *ctx, struct bytes key)
 }
 
 /* What a node answers by itself, and a script may ask. */
-static bool answer_local(struct script_engine *e, const struct command *c, const struct cmd_args *a,
+static void answer_local(struct script_engine *e, const struct command *c, const struct cmd_args *a,
                          struct reply *out)
 {
     int64_t ms = e->view->now_ms;
-    if (c->parent) {
-        bool sample = strcmp(c->parent, "debug") == 0 && strcmp(c->name, "protocol") == 0;
-        if (sample) reply_sample(out, a->v[2], false);
-        return sample;
-    }
-    if (strcmp(c->name, "time") == 0) {
+    switch (c->kind) {
+    case CMD_IS_SAMPLE: reply_sample(out, a->v[2], false); break;
+    case CMD_IS_TIME:
         reply_array(out, 2);
         reply_bulk_i64(out, ms / 1000);
         reply_bulk_i64(out, ms % 1000 * 1000);
-    } else if (strcmp(c->name, "ping") == 0 && a->count == 1) {
-        reply_simple(out, "PONG");
-    } else if (strcmp(c->name, "ping") == 0 || strcmp(c->name, "echo") == 0) {
-        reply_bulk(out, a->v[a->count - 1]);
-    } else if (strcmp(c->name, "select") == 0 && bytes_equal(a->v[1], BYTES("0"))) {
-        reply_ok(out);
-    } else {
-        return false;
+        break;
+    case CMD_IS_SELECT:
+        bytes_equal(a->v[1], BYTES("0")) ? reply_ok(out)
+                                         : reply_error(out, "ERR DB index is out of range");
+        break;
+    default: a->count == 1 ? reply_simple(out, "PONG") : reply_bulk(out, a->v[a->count - 1]);
     }
-    return true;
-}
-
-static bool is_allowed(const struct command *c)
-{
-    return c->fn && c->first &&
-           !(c->flags & (CMD_NOSCRIPT | CMD_SYSTEM | CMD_INTERNAL | CMD_GROUP));
 }
 
 /* The command's reply is in e->reply. Does not return if the view missed. */
@@ -147,18 +136,9 @@ static int call(lua_State *L, bool raise)
     struct reply out = {&e->reply, e->version};
     engine_charge(e, L, 20);
     buf_clear(&e->reply);
-    if (!c || c->flags & CMD_INTERNAL)
-        return call_error(L, raise, "ERR Unknown Redis command called from script");
-    if (!command_check_arity(c, &a, &out))
-        return call_error(L, raise, "ERR Wrong number of args calling Redis command from script");
-    if (!(c->flags & CMD_LOCAL && answer_local(e, c, &a, &out))) {
-        if (!is_allowed(c))
-            return call_error(L, raise, "ERR This Redis command is not allowed from script");
-        if (e->read_only && c->flags & CMD_WRITE)
-            return call_error(L, raise,
-                              "ERR Write commands are not allowed from read-only scripts.");
-        if (command_check_keys(c, &a, &out)) run_command(e, L, c, &a);
-    }
+    struct gate gate = {GATE_SCRIPT, .read_only = e->read_only, .level = e->view->level};
+    if (gate_admits(&gate, c, &a, &out) && command_check_keys(c, &a, &out))
+        c->fn ? run_command(e, L, c, &a) : answer_local(e, c, &a, &out);
     lua_settop(L, 0); /* the arguments may be as many as a stack takes */
     convert_to_lua(e, L, buf_bytes(&e->reply));
     bool failed = e->reply.size && e->reply.data[0] == '-';

@@ -56,6 +56,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->touch = NULL;
     v->guesses = 0;
     v->hold = NULL;
+    v->level = UINT8_MAX;
     v->config = (struct bytes){0};
 }
 

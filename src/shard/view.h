@@ -79,6 +79,7 @@ struct view {
     struct locks *locks;
     struct cut_hold *hold; /* of this leader, for a cut (txn/hold.h) */
     uint32_t group;
+    uint8_t level;           /* of the cluster (ring/ring.h); after view_begin, any */
     uint64_t leadership;     /* this leader's, and no other's */
     const struct buf *reply; /* watched while the command reads: refused beyond reply_max bytes. */
     size_t reply_max;        /* NULL after view_begin: not watched */

@@ -183,6 +183,7 @@ static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
         c->member[i].config.log_segment_bytes = knobs->log_segment_bytes;
         c->member[i].config.log_quota_bytes = knobs->log_quota_bytes;
         c->member[i].config.memory_bytes = knobs->memory_bytes;
+        c->member[i].config.hold_level = knobs->hold_level;
         c->member[i].config.replicas = replicas;
         cluster_start(c, i);
     }
@@ -194,6 +195,12 @@ static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
 void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
     found(c, nodes, groups, replicas, &(struct node_config){.log_segment_bytes = 1u << 20});
+}
+
+void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
+{
+    found(c, nodes, groups, replicas,
+          &(struct node_config){.log_segment_bytes = 1u << 20, .hold_level = true});
 }
 
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)

@@ -51,6 +51,8 @@ void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 /* The same with a log of 256 KiB: who is away soon lacks what it has no more. */
 void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
+/* The same, of nodes that keep to the level before. */
+void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 void cluster_deinit(struct cluster *c);
 void cluster_start(struct cluster *c, uint32_t node); /* nodes are counted from 0 here */
 /* One more, with an empty disk; it joins through another. */

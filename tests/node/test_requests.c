@@ -1101,4 +1101,17 @@ TEST(it_is_not_done_behind_a_transaction_that_came_later)
     cluster_deinit(&c);
 }
 
+TEST(keys_are_deleted_by_pattern_in_the_order_of_the_connection)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 1);
+    for (int i = 0; i < 6000; i++) client_say(k, i % 3 ? "SADD go:%d x" : "SADD stay:%d x", i);
+    client_say(k, "DELMATCH go:*\r\nSADD go:on x\r\nDELMATCH none*\r\nDBSIZE\r\nKEYS go*");
+    for (int i = 0; i < 6000; i++) client_expect(k, ":1\r\n");
+    client_say(client_open(&c, 0), "SYNOD GROUP SPLIT 2");
+    client_expect(k, ":4000\r\n:1\r\n:0\r\n:2001\r\n*1\r\n$5\r\ngo:on\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -677,6 +677,7 @@ def options_parse(description):
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("synod", help="the synod binary")
     parser.add_argument("--check", help="the synod-check binary, which judges histories")
+    parser.add_argument("--before", help="the program of the version before")
     parser.add_argument("--clock", help="the library that moves a process's clock (clock.c)")
     parser.add_argument("--hiredis", help="the client program with hiredis (tests/clients)")
     parser.add_argument("--node-modules", help="where ioredis and redis of npm are installed; default: they are, for this run")

@@ -46,6 +46,7 @@ if is_variable('synod')
     'spark': [],
     'transactions': [],
     'transfers': [],
+    'upgrade': [],
     'witness': [],
   }
   hiredis = dependency('hiredis', required: false)

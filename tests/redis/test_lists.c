@@ -44,4 +44,26 @@ TEST(long_items_lie_alone)
     world_deinit(&w);
 }
 
+TEST(many_items_move_one_by_one_or_as_they_stand)
+{
+    WORLD(w);
+    EXPECT_RUN(&w, "rpush a 1 2 3 4 5 6 7 8 9", "9");
+    EXPECT_RUN(&w, "lmovem a b left left count 2 obo", "['2', '1']");
+    EXPECT_RUN(&w, "lmovem a b left left count 2 bulk", "['3', '4']");
+    EXPECT_RUN(&w, "lmovem a b right right exactly 2 obo", "['9', '8']");
+    EXPECT_RUN(&w, "lmovem a b right left exactly 4 obo", "nil-array");
+    EXPECT_RUN(&w, "lmovem a a left right", "['5']");
+    EXPECT_RUN(&w, "lmovem a a left left count 9 obo", "['5', '7', '6']");
+    EXPECT_RUN(&w, "lmovem a b right left count 9 obo", "['5', '7', '6']");
+    EXPECT_RUN(&w, "lrange b 0 -1", "['5', '7', '6', '3', '4', '2', '1', '9', '8']");
+    EXPECT_RUN(&w, "exists a", "0");
+    EXPECT_RUN(&w, "lmovem b a left left count 0 obo", "ERR count should be greater than 0");
+    EXPECT_RUN(&w, "lmovem b a left left count 1", "ERR syntax error");
+    world_add(&w, "rpush l", "item ", 0, 3000);
+    (void)world_run(&w, "lmovem l b right left count 2000 bulk");
+    EXPECT_RUN(&w, "lrange b 1999 2000", "['item 2999', '5']");
+    EXPECT_RUN(&w, "lindex l -1", "'item 999'");
+    world_deinit(&w);
+}
+
 TEST_MAIN

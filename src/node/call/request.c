@@ -702,7 +702,8 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     n->stats.forwarded_in++;
     buf_clear(&n->scratch2);
     int64_t wait = 0, timeout = 0;
-    bool admitted = gate_admits(&(struct gate){GATE_PEER}, cmd, &w->args, &none);
+    bool admitted =
+        gate_admits(&(struct gate){GATE_PEER, .level = RING_LEVEL}, cmd, &w->args, &none);
     bool waits = admitted && cmd->kind == CMD_IS_WAIT;
     if (waits)
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&

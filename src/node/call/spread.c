@@ -144,6 +144,54 @@ static void scan_add(struct request *p, struct outcome got)
     if (p->reply.size >= PAGE_BYTES) p->items = 0;
 }
 
+/* ---- DELMATCH ---- */
+
+static void delete_ask(struct request *p, const char *name, struct bytes *v, uint32_t count,
+                       uint16_t slot)
+{
+    v[0] = bytes_str(name);
+    struct request *r =
+        call_part(p, command_named(name), &(struct cmd_args){v, count}, p->node->slot_group[slot]);
+    r->keyed = true;
+    r->slot = slot;
+    if (r->writes && p->client) client_wrote(p->client, r->group);
+}
+
+static void delete_scan(struct request *p)
+{
+    char place[REPLY_I64_MAX];
+    struct bytes v[] = {{0},
+                        bytes_of(place, reply_format_i64(place, (int64_t)p->place)),
+                        BYTES("MATCH"),
+                        p->args.v[1],
+                        BYTES("COUNT"),
+                        BYTES("500")};
+    delete_ask(p, "scan", v, 6, (uint16_t)(p->place >> SCAN_HASH_BITS));
+}
+
+/* A page has come, or its keys are deleted. */
+static void delete_add(struct request *p, struct outcome got)
+{
+    struct outcome place, looked, keys, key;
+    if (got.type == OUTCOME_NUMBER) {
+        p->sum += got.number;
+    } else if (outcome_next(&got, &place) && outcome_next(&got, &looked) &&
+               outcome_next(&got, &keys)) {
+        struct bytes *v = mem_alloc(((size_t)keys.number + 1) * sizeof *v);
+        uint32_t count = 1;
+        p->place = (uint64_t)place.number;
+        while (outcome_next(&keys, &key)) v[count++] = key.bytes;
+        if (count > 1) delete_ask(p, "unlink", v, count, slot_of(v[1]));
+        mem_free(v);
+    } else {
+        reply_errorf(&(struct reply){&p->reply, p->version},
+                     "UNKNOWN at least %lld keys are deleted, but not all: send it again. The last "
+                     "step said: %.*s",
+                     (long long)p->sum, (int)got.bytes.size, (const char *)got.bytes.data);
+        p->failed = true;
+    }
+}
+
 /* ---- all of them ---- */
 
 /* One group after another, from a random one on: until one answers, or all have said nil. */
@@ -165,6 +213,8 @@ void request_spread(struct client *c, const struct command *cmd, const struct cm
     struct request *r = request_parent(c, cmd, a);
     if (cmd->spread == CMD_SPREAD_CURSOR) {
         scan_begin(r);
+    } else if (cmd->spread == CMD_SPREAD_DELETE) {
+        delete_scan(r);
     } else if (cmd->spread == CMD_SPREAD_ANY) {
         r->next_group = (uint32_t)prng_below(&n->random, n->group_count);
         spread_next(r);
@@ -187,6 +237,7 @@ static void parent_finish(struct request *p)
         return;
     }
     switch (p->command->spread) {
+    case CMD_SPREAD_DELETE:
     case CMD_SPREAD_SUM: reply_i64(&out, p->sum); break;
     case CMD_SPREAD_OK: reply_ok(&out); break;
     case CMD_SPREAD_CONCAT:
@@ -208,7 +259,9 @@ static void parent_add(struct request *p, struct bytes reply)
     enum cmd_spread how = p->command->spread;
     bool error = got.status != OUTCOME_DONE;
     if (p->failed) return;
-    if (how == CMD_SPREAD_CURSOR && (!error || p->sum)) {
+    if (how == CMD_SPREAD_DELETE) {
+        delete_add(p, got);
+    } else if (how == CMD_SPREAD_CURSOR && (!error || p->sum)) {
         scan_add(p, got);
     } else if (error || (how == CMD_SPREAD_ANY && got.type != OUTCOME_NIL)) { /* the answer */
         buf_clear(&p->reply);
@@ -233,6 +286,8 @@ void spread_child_done(struct request *parent, struct request *child)
     else if (parent->command->spread == CMD_SPREAD_CURSOR && !parent->failed && parent->items &&
              parent->place)
         scan_next(parent);
+    else if (parent->command->spread == CMD_SPREAD_DELETE && !parent->failed && parent->place)
+        delete_scan(parent);
     else
         parent_finish(parent);
 }

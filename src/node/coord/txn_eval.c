@@ -259,6 +259,7 @@ static void view_run(struct transaction *t, struct view *v)
     v->reply = &t->reply;
     v->reply_max = REPLY_MAX;
     v->scripts = script_engine_runner(t->node->scripts.engine);
+    v->level = node_level(t->node);
     v->touch = touch;
     v->touch_ctx = t;
     t->wants = false;

@@ -93,3 +93,15 @@ const char *node_client_address(const struct node *n, uint16_t id)
     const struct peer *p = n->peers[id];
     return p && p->client[0] ? p->client : p ? n->ring_node[id].client : n->listen;
 }
+
+uint8_t node_level_common(const struct node *n, bool surely)
+{
+    uint8_t level = node_level_max(n);
+    for (uint16_t i = 1; i <= n->node_max; i++) {
+        const struct peer *p = n->peers[i];
+        if (!p || p->removed || ring_heir(n, i)) continue;
+        if (surely && !p->out_ready) return 0;
+        if (p->incarnation && p->level < level) level = p->level;
+    }
+    return level;
+}

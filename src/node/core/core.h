@@ -164,6 +164,18 @@ void budget_take(struct node *n, size_t bytes); /* much was taken in at once */
 bool budget_left(struct node *n);
 
 /* ---- core.c ---- */
+static inline uint8_t node_level_max(const struct node *n)
+{
+    return RING_LEVEL - n->config.hold_level;
+}
+/* The highest that all nodes can work at. `surely`: one that is not connected counts as of the
+ * oldest version; else only one that has said so does. */
+uint8_t node_level_common(const struct node *n, bool surely);
+/* What may be used. Until a cluster has its first map it goes by the nodes that have come. */
+static inline uint8_t node_level(const struct node *n)
+{
+    return n->ring.epoch ? n->ring.level : node_level_common(n, false);
+}
 void node_log(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void node_fatal(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Ends it too, and the next start goes on by itself. */

@@ -30,6 +30,7 @@ struct peer {
     uint64_t disk;  /* of the one whose HELLO was taken; 0: none */
     uint64_t epoch; /* of its copy of the cluster map, as last said */
     uint64_t incarnation;
+    uint8_t level;   /* the highest that it can work at, by its last HELLO */
     uint64_t synced; /* its log was on disk up to here, as it last said */
     uint64_t warned_at;
     bool clock_known;          /* since its HELLO: */

@@ -408,6 +408,13 @@ static void look_at_groups(struct driver *d)
     plan_free(&p);
 }
 
+static bool raise_level(struct driver *d)
+{
+    uint64_t level = node_level_common(d->node, !MUTANT(MUTANT_LEVEL_HASTY));
+    if (level > d->node->ring.level) ask(d, "LEVEL", &level, 1);
+    return d->asking;
+}
+
 void driver_turn(struct node *n)
 {
     if (n->now < n->driver_at || !n->group_count) return;
@@ -422,7 +429,7 @@ void driver_turn(struct node *n)
         d->leading = true;
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
-    if (d->asking || look_at_nodes(d)) return;
+    if (d->asking || look_at_nodes(d) || raise_level(d)) return;
     if (n->now < d->plan_at && (n->ring.epoch == d->plan_epoch || n->now < d->plan_soonest)) return;
     uint64_t began = io_now(n->io);
     d->plan_epoch = n->ring.epoch;

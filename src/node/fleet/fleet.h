@@ -68,6 +68,9 @@ bool past_is_noted(const struct node *n); /* all of them are on disk */
 void past_free(struct node *n);
 
 /* ---- peers.c ---- */
+#define TEXT_LEVEL                                                                                 \
+    "the cluster has been upgraded beyond this node: start it with the newer synod, and without "  \
+    "--hold-level"
 void peers_start(struct node *n);
 void peer_update(struct node *n, uint16_t id); /* its row is new or changed */
 void peers_turn(struct node *n);

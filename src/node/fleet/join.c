@@ -97,6 +97,7 @@ static void ask_if_proved(struct joining *j)
     wire_put_join(io_conn_out(j->conn), &(struct wire_join){.disk = n->identity.disk,
                                                             .capacity = n->config.capacity,
                                                             .witness = n->identity.witness,
+                                                            .level = node_level_max(n),
                                                             .peer = bytes_str(n->peer_address),
                                                             .client = bytes_str(n->listen),
                                                             .http = bytes_str(n->http),
@@ -237,6 +238,10 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
     if (!wire_get_join(payload, &w) || !n->taking_part || !n->ring_there) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
                       "TRYAGAIN this node is not part of a cluster itself yet");
+        return;
+    }
+    if (w.level < node_level(n)) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_LEVEL);
         return;
     }
     struct bytes word[] = {

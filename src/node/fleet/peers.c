@@ -53,6 +53,7 @@ static void say_hello(struct node *n, struct io_conn *c, uint16_t to)
                                                         .disk = n->identity.disk,
                                                         .lives = lives,
                                                         .log_end = n->log_end,
+                                                        .level = node_level_max(n),
                                                         .incarnation = n->identity.incarnation,
                                                         .knows = disk_of(n, to),
                                                         .wall_ms = clock_own(&n->clock, boot_ms(n)),
@@ -174,6 +175,11 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     }
     if (!p && !c->user) p = stranger(n, h->node);
     if (!p) return NULL; /* it was removed; or not the one that was dialled */
+    if (n->ring.epoch && h->level < n->ring.level) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_LEVEL);
+        peer_warn(p, "refused: its version is older than the cluster's level", c->peer);
+        return NULL;
+    }
     if (!disk_is_known(n, p, h)) {
         snprintf(text, sizeof text,
                  "node %u lost its disk: the cluster knows it by another one. Bring the old data "
@@ -190,6 +196,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     past_note(n, p, h, disk_of(n, p->id));
     if (h->knows == n->identity.disk) p->knows_me = true;
     p->incarnation = h->incarnation;
+    p->level = h->level;
     clock_heard(p, h->wall_ms);
     if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
     copy_text(p->client, sizeof p->client, h->client);
@@ -712,7 +719,8 @@ void peers_turn(struct node *n)
             io_conn_close(p->out, false);
             out_down(p);
         }
-        if (p->out_ready && n->now > p->heard_at + PEER_SILENCE) hang_up(p);
+        bool outdated = p->level < node_level(n); /* it came just as the level rose */
+        if (p->out_ready && (outdated || n->now > p->heard_at + PEER_SILENCE)) hang_up(p);
         bool may = n->now >= p->dial_at && past_is_noted(n); /* a HELLO says what is on disk */
         if (!p->out && p->address[0] && may && !ring_heir(n, p->id)) dial(p);
         struct buf *out = beat ? peer_out(n, p->id) : NULL;

@@ -42,6 +42,9 @@ void ring_take(struct node *n, const struct ring_row *row)
     switch (row->type) {
     case RING_ROW_SETTINGS:
         if (n->ring_there && row->settings.epoch <= n->ring.epoch) return;
+        if (row->settings.level > node_level_max(n)) node_fatal(n, TEXT_LEVEL);
+        if (n->started && n->ring.epoch && row->settings.level > n->ring.level)
+            node_log(n, "all nodes are upgraded: the cluster is at level %u", row->settings.level);
         n->ring = row->settings;
         n->ring_there = true;
         n->state_at = 0; /* tell the others at once */
@@ -294,7 +297,9 @@ static bool boot(struct node *n)
     for (int i = 1; i <= id->node_count; i++)
         if (!takes_part(n, i) && !alone) return false;
     for (int i = 1; i <= id->node_count; i++) n->ring_node[i].disk = id->disks[i];
+    n->ring.level = node_level_common(n, false);
     ring_put_rows(n, 0, &rows);
+    n->ring.level = 0; /* until that is chosen */
     struct reader r = reader_of(buf_bytes(&rows));
     size_t most = 1 + 1 + RING_NODES_MAX + (size_t)n->group_count;
     struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};

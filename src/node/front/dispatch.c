@@ -25,7 +25,8 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
                         struct reply *out)
 {
     struct node *n = c->node;
-    struct gate gate = {.stranger = auth_is_stranger(c), .unjoined = !n->group_count};
+    struct gate gate = {
+        .level = node_level(n), .stranger = auth_is_stranger(c), .unjoined = !n->group_count};
     if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
     if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
     if (!gate_admits(&gate, cmd, a, out)) return false;

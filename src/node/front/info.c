@@ -19,7 +19,8 @@ static void info_server(struct client *c, struct buf *out)
     struct node *n = c->node;
     uint64_t up = (n->now - n->started_at) / (1000 * MS);
     buf_printf(out,
-               "redis_version:7.2.0\r\nsynod_version:0.1.0\r\nredis_mode:%s\r\nos:Linux\r\narch_"
+               "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
+               "\r\nredis_mode:%s\r\nos:Linux\r\narch_"
                "bits:64\r\n",
                ring_is_cluster(n) ? "cluster" : "standalone");
     buf_printf(out,
@@ -32,6 +33,7 @@ static void info_server(struct client *c, struct buf *out)
                "id:%016llx\r\n",
                (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
                (unsigned long long)n->identity.cluster);
+    buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_level(n), node_level_max(n));
     buf_printf(out, "clock_wrong_ms:%lld\r\n", (long long)clock_wrong_ms(&n->clock));
 }
 

@@ -247,7 +247,9 @@ static void local_lolwut(struct local *l)
 {
     reply_verbatim(
         l->out,
-        BYTES("  o---o\n   \\ /   synod: three who met and agreed\n    o\n\nsynod ver. 0.1.0\n"));
+        BYTES(
+            "  o---o\n   \\ /   synod: three who met and agreed\n    o\n\nsynod ver. " SYNOD_VERSION
+            "\n"));
 }
 
 static void local_role(struct local *l)
@@ -336,6 +338,11 @@ static void local_waitaof(struct local *l)
                               (uint64_t)timeout)
             ->wait_disks = true;
     }
+}
+
+static void local_spread(struct local *l)
+{
+    request_spread(l->c, l->cmd, l->a);
 }
 
 static void local_trace(struct local *l)
@@ -482,6 +489,7 @@ static const struct local_row locals[] = {
     {"auth", local_auth},
     {"begin", local_begin},
     {"commit", local_commit},
+    {"delmatch", local_spread},
     {"discard", local_discard},
     {"echo", local_echo},
     {"exec", local_exec},

@@ -229,7 +229,7 @@ void status_json(struct node *n, struct buf *out)
         if (group_is(n->group[i])) json_array_append_new(groups, group_json(n->group[i]));
     json_t *whole =
         json_pack("{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster",
-                  "id", id, "version", "0.1.0", "epoch", (json_int_t)n->ring.epoch, "state",
+                  "id", id, "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state",
                   cluster_state(n), "self", (int)n->identity.node, "replicas",
                   (int)n->ring.replicas, "grace_ms", (json_int_t)n->ring.grace_ms, "moves_max",
                   (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys,

@@ -63,6 +63,7 @@ static void run_command(void *ctx, struct view *v)
     size_t before = r->reply.out->size;
     v->reply_max = before + r->room;
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
+    v->level = node_level(r->group->node);
     v->touch = touch;
     v->touch_ctx = r;
     if (seat_may_read_away(r->command))

@@ -178,6 +178,7 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_blob(out, h->client);
     buf_blob(out, h->http);
     buf_blob(out, h->zone);
+    if (h->level) buf_u8(out, h->level);
     wire_end(out, begun);
 }
 
@@ -196,6 +197,7 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     h->client = reader_blob(&r);
     h->http = reader_blob(&r);
     h->zone = reader_blob(&r);
+    h->level = reader_left(&r) ? reader_u8(&r) : 0;
     return !r.bad;
 }
 
@@ -324,6 +326,7 @@ void wire_put_join(struct buf *out, const struct wire_join *j)
     buf_blob(out, j->http);
     buf_blob(out, j->zone);
     buf_u8(out, j->witness);
+    if (j->level) buf_u8(out, j->level);
     wire_end(out, begun);
 }
 
@@ -337,6 +340,7 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     j->http = reader_blob(&r);
     j->zone = reader_blob(&r);
     j->witness = reader_left(&r) && reader_u8(&r) != 0; /* older ones say nothing */
+    j->level = reader_left(&r) ? reader_u8(&r) : 0;
     return !r.bad;
 }
 

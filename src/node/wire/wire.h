@@ -60,6 +60,7 @@ struct wire_hello {
     struct lives lives;
     uint64_t log_end;
     uint64_t incarnation;
+    uint8_t level;   /* the highest that it can work at (ring/ring.h) */
     uint64_t knows;  /* the receiver's disk as the sender has recorded it; 0: not yet */
     int64_t wall_ms; /* time of day, as the sender believes it by itself (node/core/clock.h) */
     struct bytes peer, client, http, zone; /* where the sender is to be found */
@@ -132,6 +133,7 @@ struct wire_join { /* addresses that the newcomer listens on */
     uint64_t disk;
     uint32_t capacity;
     bool witness;
+    uint8_t level;
     struct bytes peer, client, http, zone;
 };
 

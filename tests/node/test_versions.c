@@ -1,0 +1,169 @@
+/* The cluster's level; and frames that the version before sent (tests/real/upgrade.py recorded
+ * them). */
+#include "cluster.h"
+#include "node/wire/wire.h"
+#include "paxos/msg.h"
+#include "ring/ring.h"
+
+static uint8_t level_at(struct cluster *c, uint32_t node)
+{
+    struct ring_row row;
+    assert_true(node_ring_row(c->member[node].node, RING_ROW_SETTINGS, 0, &row));
+    return row.settings.level;
+}
+
+static void restart(struct cluster *c, uint32_t node, bool held)
+{
+    if (c->member[node].node) cluster_kill(c, node);
+    c->member[node].config.hold_level = held;
+    cluster_start(c, node);
+    cluster_run(c, 3000);
+}
+
+TEST(what_is_new_is_used_once_every_node_can_and_not_before)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init_held(&c, 3, 2, 3);
+    cluster_run(&c, 2000);
+    cluster_kill(&c, 2); /* nobody knows as what it will come back */
+    restart(&c, 0, false), restart(&c, 1, false);
+    assert_int_equal(level_at(&c, 0), RING_LEVEL - 1);
+    restart(&c, 2, true);
+    struct client *k = client_open(&c, 0);
+    client_say(
+        k,
+        "LMOVEM a b LEFT LEFT\r\nEVAL \"return redis.call('lmovem','a','a','left','left')\" 1 a");
+    for (int i = 0; i < 2; i++)
+        assert_true(bytes_begins(client_reply(k, &reply), "-ERR 'lmovem' is there once all"));
+    restart(&c, 2, false);
+    assert_int_equal(level_at(&c, 2), RING_LEVEL);
+    client_says(k, "LMOVEM a b LEFT LEFT", "*-1\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(a_new_cluster_has_everything_from_its_first_moment)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    struct client *k = client_open(&c, 2);
+    for (int i = 0; i < 200; i++, cluster_run(&c, 5))
+        client_says(k, "LMOVEM a a LEFT LEFT", "*-1\r\n");
+    assert_int_equal(level_at(&c, 2), RING_LEVEL);
+    cluster_deinit(&c);
+}
+
+/* Reads one row of a frame of rows, and writes it again. */
+static void rewrite_row(uint8_t type, struct reader *r, struct buf *out)
+{
+    struct buf storage = {0};
+    struct wire_state state;
+    struct wire_command command;
+    struct wire_reply reply;
+    struct ring_row row;
+    if (type == WIRE_STATE) {
+        assert_true(wire_get_state(r, &state));
+        wire_put_state(out, &state);
+    } else if (type == WIRE_COMMAND) {
+        assert_true(wire_get_command(r, &command, &storage));
+        assert_true(!command.args.count || command_find(&command.args, NULL));
+        wire_put_command(out, &command);
+    } else if (type == WIRE_REPLY) {
+        assert_true(wire_get_reply(r, &reply));
+        wire_put_reply(out, &reply);
+    } else {
+        assert_true(ring_row_decode(reader_blob(r), &row));
+        ring_row_encode(&row, &storage);
+        buf_blob(out, buf_bytes(&storage));
+    }
+    buf_deinit(&storage);
+}
+
+static struct bytes value_at(void *handle)
+{
+    return *(struct bytes *)handle;
+}
+
+static void rewrite_paxos(struct bytes payload, struct buf *out)
+{
+    static struct paxos_entry entry[PAXOS_ENTRIES_MAX];
+    static struct bytes value[PAXOS_ENTRIES_MAX];
+    struct paxos_message m;
+    uint32_t group;
+    assert_true(wire_get_paxos(payload, &group, &payload));
+    assert_true(paxos_message_decode(payload, &m, entry, value, PAXOS_ENTRIES_MAX));
+    for (uint32_t i = 0; i < m.entry_count; i++) entry[i].value = &value[i];
+    wire_put_paxos(out, group, &m, value_at, true);
+}
+
+/* False: of a type that is not looked into. */
+static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
+{
+    struct reader r = reader_of(payload);
+    union {
+        struct wire_hello hello;
+        struct wire_report report;
+        struct wire_create create;
+        struct wire_snap snap;
+        struct lease_heartbeat beat;
+        struct lease_answer answer;
+    } u;
+    uint64_t synced;
+    switch (type) {
+    case WIRE_HELLO:
+        if (wire_get_hello(payload, &u.hello)) wire_put_hello(out, &u.hello);
+        break;
+    case WIRE_HEARTBEAT:
+        if (wire_get_heartbeat(payload, &u.beat, &synced)) wire_put_heartbeat(out, &u.beat, synced);
+        break;
+    case WIRE_ANSWER:
+        if (wire_get_answer(payload, &u.answer)) wire_put_answer(out, &u.answer);
+        break;
+    case WIRE_CREATE:
+        if (wire_get_create(payload, &u.create)) wire_put_create(out, &u.create);
+        break;
+    case WIRE_SNAP_BEGIN:
+    case WIRE_SNAP_CHUNK:
+    case WIRE_SNAP_ACK:
+        if (wire_get_snap(payload, &u.snap)) wire_put_snap(out, type, &u.snap);
+        break;
+    case WIRE_PAXOS: rewrite_paxos(payload, out); break;
+    case WIRE_STATE:
+    case WIRE_COMMAND:
+    case WIRE_REPLY:
+    case WIRE_RING:
+        (void)wire_begin(out, type);
+        if (type == WIRE_STATE) wire_get_report(&r, &u.report), wire_put_report(out, &u.report);
+        while (reader_left(&r)) rewrite_row(type, &r, out);
+        wire_end(out, 0);
+        break;
+    default: return false;
+    }
+    return true;
+}
+
+TEST(frames_of_the_version_before_are_read_and_written_alike)
+{
+    static uint8_t file[1 << 20];
+    FILE *f = fopen(BEFORE "/frames", "r");
+    assert_non_null(f);
+    struct reader r = reader_of(bytes_of(file, fread(file, 1, sizeof file, f)));
+    uint32_t types = 0;
+    fclose(f);
+    while (reader_left(&r)) {
+        struct bytes payload,
+            frame = reader_take(&r, wire_frame_size(bytes_of(r.at, reader_left(&r))));
+        struct buf again = {0};
+        uint8_t type = 0;
+        assert_true(frame.size && wire_open(frame, &type, &payload));
+        if (!rewrite(type, payload, &again)) continue;
+        if (!bytes_equal(buf_bytes(&again), frame))
+            fail_msg("a frame of type %u has changed", type);
+        types |= 1u << type;
+        buf_deinit(&again);
+    }
+    assert_true(__builtin_popcount(types) >= 10);
+}
+
+TEST_MAIN

@@ -1,0 +1,158 @@
+#!/usr/bin/env python3
+"""Versions live together.  upgrade.py SYNOD [--before OLDER [--only recorded]]
+
+Alone it reads a data directory that the version before wrote (tests/before). With that version's program, as `make upgrade-test` runs it, a loaded
+cluster is upgraded node by node, taken back, and upgraded for good. `--only recorded` writes tests/before anew, when its commit has changed."""
+import os
+import signal
+import socket
+import sys
+import tarfile
+import threading
+
+sys.dont_write_bytecode = True  # the source tree stays as it is
+from harness import Err, Load, Skip, expect, main, scenario, until
+
+BEFORE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../before")
+MANY = [str(i) for i in range(300)]
+SAMPLES = [  # what is written, what is asked, and the answer; # is a tag
+    (["SET", "#s", "ab" * 40000], ["GETRANGE", "#s", 79990, -1], b"ababababab"),
+    (["SET", "#t", 1, "EXAT", 2 ** 35], ["EXPIRETIME", "#t"], 2 ** 35),
+    (["HSET", "#h", "f", "v"], ["HGETALL", "#h"], [b"f", b"v"]),
+    (["HSET", "#H", *MANY], ["HGET", "#H", 200], b"201"),
+    (["RPUSH", "#l", *MANY], ["LINDEX", "#l", 222], b"222"),
+    (["SADD", "#e", *MANY], ["SISMEMBER", "#e", 77], 1),
+    (["ZADD", "#z", *MANY], ["ZRANK", "#z", 201], 100),
+    (["XADD", "#x", "1-1", "f", "v"], ["XRANGE", "#x", "-", "+"], [[b"1-1", [b"f", b"v"]]]),
+    (["MSET", "{a}#", 1, "{b}#", 2], ["MGET", "{a}#", "{b}#"], [b"1", b"2"]),
+    (["EVAL", "return redis.call('incr', KEYS[1])", 1, "#n"], ["GET", "#n"], b"1"),
+    (["IDEMPOTENT", "#", "INCR", "#i"], ["IDEMPOTENT", "#", "INCR", "#i"], 1),
+]
+
+
+def tagged(words, tag):
+    return [str(word).replace("#", tag) for word in words]
+
+
+def write(node, tag):
+    for words, _, _ in SAMPLES:
+        reply = node.do(*tagged(words, tag))
+        expect(not isinstance(reply, Err), words[:2], reply)
+
+
+def read(node, *tags):
+    for tag in tags:
+        for _, words, right in SAMPLES:
+            reply = node.cluster.ask(*tagged(words, tag), node=node)
+            expect(reply == right, tag, words, reply)
+
+
+def is_risen(node):
+    return node.do("LMOVEM", "none", "none", "LEFT", "LEFT") is None
+
+
+def older(env, **words):
+    if not env.options.before:
+        raise Skip("make upgrade-test builds the version before")
+    c = env.cluster(**words)
+    c.synod = os.path.abspath(env.options.before)
+    return c
+
+
+@scenario(backends=("epoll",))
+def files_and_the_log_of_the_version_before_are_read(env):
+    c = env.cluster(nodes=1, groups=2, log_mib=8)
+    with tarfile.open(os.path.join(BEFORE, "data.tar.xz")) as data:
+        data.extractall(c.nodes[0].dir)
+    n = c.up().any()
+    read(n, "flushed", "logged")
+    until(10, "the level rises", lambda: is_risen(n))
+    c.restart_all()
+    read(n, "flushed", "logged")
+
+
+@scenario(limit=300, backends=("epoll",))
+def a_loaded_cluster_is_upgraded_taken_back_and_upgraded_for_good(env):
+    c = older(env).up()
+    old, tags = c.synod, []
+
+    def restart(n, *words):
+        n.signal(signal.SIGTERM)
+        expect(n.ended() == 0, n.said()[-300:])
+        n.start(*words)
+
+    with Load(c.nodes, pause=0.002) as load:
+        for c.synod, words in ((env.synod, ["--hold-level"]), (old, []), (env.synod, [])):
+            for n in c.nodes:
+                load.grows(1000)
+                expect(not any(is_risen(other) for other in c.nodes), "the level rose too early")
+                restart(n, *words)
+                c.wait_ready()
+                until(30, "it leads again", lambda n=n: any(g["leader"] == n.id for g in n.status()["groups"]) and c.at_rest())
+                tags.append(f"step{len(tags)}")
+                write(n, tags[-1])
+                for other in c.nodes:
+                    read(other, *tags)
+        until(10, "the level rises", lambda: all(is_risen(n) for n in c.nodes))
+    load.check(c.any())
+    c.expect_equal_digests()
+    print(f"# {load.count()} writes acknowledged; what else clients met: {load.replies}")
+    c.synod = old
+    restart(n)
+    until(15, "the older version is told why it is refused", lambda: "upgraded beyond" in n.said())
+    c.synod = env.synod
+    restart(n)
+    read(c.wait_ready().nodes[-1], *tags)
+
+
+def tap(port, frames):
+    """Passes on what comes to 127.0.0.2:port; keeps some short frames of each type."""
+    def pour(source, sink):
+        stream = source.makefile("rb")
+        try:
+            while len(head := stream.read(16)) == 16:
+                frame = head + stream.read(int.from_bytes(head[:4], "little"))
+                if len(frame) < 4000:
+                    frames.setdefault((head[6], len(frame)), frame)
+                sink.sendall(frame)
+        except OSError:
+            pass  # the cluster has ended
+
+    with socket.create_server(("127.0.0.2", port)) as door:
+        while True:
+            ends = door.accept()[0], socket.create_connection(("127.0.0.1", port))
+            for way in (ends, ends[::-1]):
+                threading.Thread(target=pour, args=way, daemon=True).start()
+
+
+def plain(member):
+    member.uname = member.gname = ""
+    return None if os.path.basename(member.name).startswith(("LOG", "OPTIONS")) else member
+
+
+@scenario(backends=("epoll",))
+def what_the_version_before_writes_is_recorded(env):
+    if env.options.only != "recorded":
+        raise Skip("only when it is asked for")
+    c = older(env, nodes=1, groups=2, log_mib=8, spares=1).up()
+    n, frames = c.any(), {}
+    write(n, "flushed")
+    for group in (0, 1):  # a split writes sorted files
+        c.ask("SYNOD", "GROUP", "SPLIT", group)
+    c.settled({1: (4, 4)}, replicas=1)
+    write(n, "logged")
+    n.kill()
+    with tarfile.open(os.path.join(BEFORE, "data.tar.xz"), "w:xz") as data:
+        data.add(n.dir, ".", filter=plain)
+    other = c.up().newcomer()
+    threading.Thread(target=tap, args=(other.port + 10000, frames), daemon=True).start()
+    c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
+    until(30, "it leads", lambda: any(g["leader"] == other.id for g in n.status()["groups"]) and c.at_rest())
+    write(n, "sent")
+    read(n, "sent", "logged")
+    with open(os.path.join(BEFORE, "frames"), "wb") as out:
+        out.writelines(list(frames.values()))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
