@@ -49,6 +49,7 @@ enum mutant {
     MUTANT_LOW_BALLOT = 34,    /* a candidate may take a ballot below that of its configuration */
     MUTANT_STRANGER_MARK = 35, /* support is claimed for a leader whose node is not known */
     MUTANT_UNMARKED_SUPPORT = 36, /* a new member's support counts before it answered */
+    MUTANT_FOLLOWER_VOUCHES = 37, /* a follower resigns with what it has learnt since it led */
     /* node (src/node) */
     MUTANT_LEASE_BEFORE_READ =
         40, /* the lease is checked with a clock read before the read was asked for */

@@ -112,6 +112,20 @@ static uint64_t retry_delay(struct turn *t)
     return timeout / 8 + turn_random(t, spread);
 }
 
+/* Only a leader vouches for `chosen`: what a follower learnt since may differ from what others
+ * accepted under its old ballot. */
+void election_tell_resigned(struct turn *t, uint64_t after_lsn, paxos_ballot released)
+{
+    const struct paxos *px = t->px;
+    struct paxos_message m = {.type = PAXOS_RESIGNED,
+                              .ballot = px->ballot,
+                              .released = released,
+                              .chosen =
+                                  released && !MUTANT(MUTANT_FOLLOWER_VOUCHES) ? 0 : px->chosen};
+    for (int i = 0; i < px->opt.config.count; i++)
+        if (i != px->self) turn_send(t, px->opt.config.member[i].replica, after_lsn, m);
+}
+
 /* Leaves CANDIDATE or LEADER (or PRECANDIDATE) for FOLLOWER. tell: the others should know that
  * nobody leads this ballot. */
 void election_step_down(struct turn *t, bool tell)
@@ -131,12 +145,7 @@ void election_step_down(struct turn *t, bool tell)
     role_set(t, PAXOS_FOLLOWER, 0);
     ring_clear_pending(t);
     ring_trim(t); /* followers retain nothing */
-    if (was != PAXOS_PRECANDIDATE && tell)
-        for (int i = 0; i < px->opt.config.count; i++)
-            if (i != px->self)
-                turn_send(t, px->opt.config.member[i].replica, 0,
-                          (struct paxos_message){
-                              .type = PAXOS_RESIGNED, .ballot = px->ballot, .chosen = px->chosen});
+    if (was != PAXOS_PRECANDIDATE && tell) election_tell_resigned(t, 0, 0);
     /* A leader that gave up lets the others go first. */
     uint64_t timeout = px->opt.election_timeout_ns;
     px->campaign_at =

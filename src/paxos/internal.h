@@ -169,6 +169,7 @@ void election_follow(struct turn *t, const struct paxos_message *m, paxos_ballot
 void election_promise(struct turn *t, paxos_ballot ballot);
 void election_leaderless(struct turn *t, uint64_t delay);
 void election_restart(struct turn *t); /* leaderless, and nobody has tried yet */
+void election_tell_resigned(struct turn *t, uint64_t after_lsn, paxos_ballot released);
 void election_step_down(struct turn *t, bool tell);
 void election_refuse(struct turn *t, const struct paxos_message *m, uint8_t flags);
 void election_prevote(struct turn *t);

@@ -456,7 +456,10 @@ void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct pax
         break;
     case PAXOS_EV_TRANSFER: election_on_transfer(&t, ev->to); break;
     case PAXOS_EV_RESIGN:
-        if (px->role == PAXOS_LEADER) election_step_down(&t, true);
+        if (px->role == PAXOS_LEADER)
+            election_step_down(&t, true);
+        else if (px->role == PAXOS_FOLLOWER && px->ballot)
+            election_tell_resigned(&t, paxos_after(px), px->ballot);
         break;
     default: ASSERT(!"an event has one of the types above");
     }

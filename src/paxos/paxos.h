@@ -182,10 +182,11 @@ enum paxos_event_type {
     PAXOS_EV_READ, /* serving leader only (else ignored): seq, rising; answered by READ_READY once a
                     * quorum confirmed this ballot after now. A lost leadership (ROLE) answers no
                     * more reads */
-    PAXOS_EV_CAMPAIGN,    /* try to become leader now (start of a single node, operator, tests) */
-    PAXOS_EV_TRANSFER,    /* leader only: to = replica that should lead; ignored if it is no
-                             voter, or while a CONFIG entry is unchosen */
-    PAXOS_EV_RESIGN,      /* leader only: step down (slow disk, shut-down) */
+    PAXOS_EV_CAMPAIGN, /* try to become leader now (start of a single node, operator, tests) */
+    PAXOS_EV_TRANSFER, /* leader only: to = replica that should lead; ignored if it is no
+                          voter, or while a CONFIG entry is unchosen */
+    PAXOS_EV_RESIGN,   /* a leader steps down (slow disk, shut-down); a follower says that its last
+                          ballot is dead (P9), as one must that cannot campaign */
     PAXOS_EV_RECONFIGURE, /* only while paxos_can_reconfigure: value (an encoded configuration),
                              size, hash; becomes one CONFIG entry at paxos_next_position. A replica
                              that stays keeps its node */

@@ -93,7 +93,7 @@ TEST(an_idle_replica_is_rebuilt_too)
 /* The same, and the node dies while the snapshot is under way: nothing happens in the group that
  * would tell it who leads, and it asks all the same. */
 /* True: its store said already that a snapshot is needed. */
-static bool dies_while_rebuilt(uint32_t ms)
+static bool dies_while_rebuilt(uint32_t us)
 {
     struct cluster c;
     struct node_group_view v = {0};
@@ -102,11 +102,11 @@ static bool dies_while_rebuilt(uint32_t ms)
     cluster_run(&c, 10000);
     uint32_t node = cluster_other(&c, 0);
     client_says(client_open(&c, node), "SYNOD REBUILD 0", "+OK\r\n");
-    for (int i = 0; i < 5000 && !v.installing; i++) {
-        world_run(c.w, world_now(c.w) + MILLISECOND, NULL);
+    for (int i = 0; i < 50000 && !v.installing; i++) {
+        world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
         assert_true(node_group(c.member[node].node, 0, &v));
     }
-    cluster_run(&c, ms);
+    world_run(c.w, world_now(c.w) + us * MICROSECOND, NULL);
     cluster_kill(&c, node);
     cluster_start(&c, node);
     c.member[node].installs = 0;
@@ -120,7 +120,7 @@ static bool dies_while_rebuilt(uint32_t ms)
 TEST(who_dies_while_it_is_rebuilt_goes_on_where_nothing_else_happens)
 {
     int anew = 0;
-    for (uint32_t ms = 1; ms <= 512; ms *= 2) anew += dies_while_rebuilt(ms);
+    for (uint32_t us = 100; us <= 512000; us += us / 2) anew += dies_while_rebuilt(us);
     assert_true(anew > 0);
 }
 
@@ -158,7 +158,7 @@ TEST(a_leader_that_restarts_and_is_rebuilt_at_once_keeps_nobody_from_leading)
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     fill(client_open(&c, 0), "v");
-    for (int wait = 0; wait <= 1000; wait += 50) {
+    for (int wait = 0; wait <= 1000; wait += wait < 20 ? 1 : 50) {
         cluster_run(&c, 5000);
         uint32_t leader = cluster_leader(&c, 0);
         cluster_kill(&c, leader);

@@ -224,7 +224,7 @@ static bool wanted(const struct paxos_message *m)
         if (!(m->flags & PAXOS_F_GAP) || w->fetches == bound.fetches) return false;
         w->fetches += 1;
         return true;
-    case PAXOS_RESIGNED: return bound.leases;
+    case PAXOS_RESIGNED: return bound.leases || bound.handovers;
     default: return true;
     }
 }
@@ -814,6 +814,8 @@ uint32_t actions(struct action *out)
         if (w->configs < bound.configs && paxos_can_reconfigure(&r->px) &&
             in_force(POSITIONS).config + 1 < CONFIGS)
             out[n++] = (struct action){A_RECONFIGURE, i, 0};
+        if (w->handovers < bound.handovers && r->px.role == PAXOS_FOLLOWER && r->px.ballot)
+            out[n++] = (struct action){A_RESIGN, i, 0};
         if (!bound.leases) continue;
         bool leads = r->px.role == PAXOS_LEADER;
         for (uint8_t to = 1; to <= N && w->beats < bound.beats && leads; to++)

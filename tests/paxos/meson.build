@@ -25,6 +25,8 @@ paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c',
 # Exhaustive at the bounds of docs/PAXOS.md.
 test('paxos explorer', paxos_explorer, args: ['--fetches', '0'], suite: 'explorer', timeout: 900)
 test('paxos explorer catch-up', paxos_explorer, args: ['--crashes', '0', '--dups', '0'], suite: 'explorer', timeout: 300)
+test('paxos explorer resignation', paxos_explorer, args: ['--handovers', '1', '--data', '0', '--dups', '0', '--fetches', '0'],
+  suite: 'explorer', timeout: 300)
 test('paxos explorer walks', paxos_explorer, args: ['--ballots', '4', '--data', '3', '--walks', '100000'], suite: 'explorer',
   timeout: 300)
 test('paxos explorer leases', paxos_explorer, args: ['--leases', '--crashes', '0', '--dups', '0', '--fetches', '0', '--data', '0',

@@ -41,6 +41,7 @@ found 33 "lease over a configuration"    env SYNOD_MUTANT=33 "$reconfig"
 found 34 "ballot below the configuration" env SYNOD_MUTANT=34 "$reconfig"
 found 35 "support for a stranger"        env SYNOD_MUTANT=35 "$reconfig"
 found 36 "support before an answer"      "$members" --mutant 36 --leases --ballots 3 --beats 4 --walks 300000
+found 37 "a follower vouches"            "$explorer" --mutant 37 $search --data 0 --handovers 1
 
 "$hunt" --seeds 500 || survivors=$((survivors + 1))
 "$hunt" --reconfigure 1 --seeds 500 || survivors=$((survivors + 1))

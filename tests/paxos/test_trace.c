@@ -323,6 +323,23 @@ TEST(a_leader_without_support_steps_down)
     node_end(&n);
 }
 
+/* Replica 3 may still follow 1.1, with A at position 2. */
+TEST(a_follower_that_resigns_vouches_for_nothing)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    node_lead(&n);
+    node_propose(&n, 'A');
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_RESIGN});
+    node_recv(&n, LEARN(.from = 2, .chosen = 2, ENTRIES(NOOP(2, B(2, 2)))));
+    node_sync(&n);
+    assert_int_equal(n.px.chosen, 2);
+    node_forget_trace(&n);
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_RESIGN});
+    EXPECT_TRACE(&n, "send 1->2 resigned b=1.1 released=1.1\n"
+                     "send 1->3 resigned b=1.1 released=1.1\n");
+    node_end(&n);
+}
+
 TEST(a_resigned_leader_frees_the_others_at_once)
 {
     NODE(n, .id = 1, .replicas = 3);

@@ -545,8 +545,18 @@ static void install_look(struct group *g)
     say_ack(g, leader, 0, 0, WIRE_SNAP_GOES_ON, (struct bytes){0});
 }
 
+/* It may have led until a restart that was too quick for anybody to miss its node. Others learn of
+ * that by its campaign; one that waits for a snapshot has none, and would be followed for ever. */
+static void free_followers(struct group *g)
+{
+    if (paxos_leader(g->px) || g->node->now < g->resign_at) return;
+    g->resign_at = g->node->now + BEGIN_EVERY;
+    group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
+}
+
 void transfer_slow(struct group *g)
 {
+    if (paxos_installing(g->px)) free_followers(g);
     if (g->installing || paxos_installing(g->px)) install_look(g);
     if (!g->transferring) return;
     g->transferring = false;

@@ -101,6 +101,7 @@ struct group {
     uint64_t doubt_at, succeeded_at;
     struct installing *installing; /* a snapshot is coming in (transfer.c) */
     uint64_t ask_at;               /* when to ask for one again */
+    uint64_t resign_at;            /* ... and to say again that it does not lead */
     bool transferring;             /* some member wants a snapshot, or gets one */
 
     struct paxos *px;
