@@ -101,4 +101,16 @@ static inline struct bytes reader_blob(struct reader *r)
     return s;
 }
 
+/* Lets go of what was taken from the front of a queue, *at bytes, when that is worth it. */
+static inline void buf_drop_taken(struct buf *queue, size_t *at)
+{
+    if (*at == queue->size) {
+        *at = queue->size = 0;
+        if (queue->capacity > 64 * 1024) buf_deinit(queue);
+    } else if (*at > 256 * 1024 && *at > queue->size / 2) {
+        buf_drop_front(queue, *at);
+        *at = 0;
+    }
+}
+
 #endif

@@ -161,6 +161,10 @@ enum mutant {
     MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
     /* versions (src/node/fleet) */
     MUTANT_LEVEL_HASTY = 186, /* the level rises while a node is away */
+    /* publish and subscribe (src/node/front/post.c) */
+    MUTANT_NOTICE_UNDONE = 190,    /* what may not have been done is published */
+    MUTANT_SUBSCRIBED_EARLY = 191, /* SUBSCRIBE is answered before other nodes know */
+    MUTANT_TOPICS_UNTOLD = 192,    /* a node that comes back is told of changes only */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -139,7 +139,10 @@ static const struct seat_hooks seat_hooks = {.map_row = ring_row_stored,
                                              .job_written = jobs_look};
 static const struct call_hooks call_hooks = {
     .keeps = front_keeps, .ends = block_free, .abroad = txn_take_over};
-static const struct fleet_hooks fleet_hooks = {.job_frame = job_on_frame, .report = status_report};
+static const struct fleet_hooks fleet_hooks = {.job_frame = job_on_frame,
+                                               .post_frame = post_on_frame,
+                                               .peer_lost = post_peer_lost,
+                                               .report = status_report};
 
 static bool listen_on(struct node *n, const char *address, const struct io_handler *h,
                       struct io_listener **out, char *error, size_t error_size)
@@ -211,6 +214,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     budget_set(n, n->config.budget_bytes);
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
+    post_init(n);
     bool knows = n->identity.node && n->ring_there; /* else any node that it is told of does */
     if (!knows && !join_start(n, error, error_size)) goto fail;
     const char *peer = config->bind_peer ? config->bind_peer : n->peer_address;
@@ -253,6 +257,7 @@ void node_free(struct node *n)
     request_free_all(n);
     job_calls_free(n);
     jobs_free(n);
+    post_free(n);
     past_free(n);
     door_free(n);
     join_free(n);

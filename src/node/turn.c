@@ -209,7 +209,7 @@ static void groups_turn(struct node *n)
 /* One huge value should not keep its memory here for ever. */
 static void scratch_trim(struct node *n)
 {
-    struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects};
+    struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects, &n->view.notices};
     for (size_t i = 0; i < sizeof scratch / sizeof *scratch; i++)
         if (scratch[i]->capacity > SCRATCH_KEEP) buf_deinit(scratch[i]);
 }
@@ -236,6 +236,7 @@ uint64_t node_turn(void *ctx, uint64_t now)
     log_turn(n->log);
     release(n);
     rooms_turn(n);
+    more |= post_turn(n);
     peers_flush(n);
     space_cache_turn(n->cache);
     scratch_trim(n);

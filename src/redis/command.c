@@ -76,6 +76,7 @@ static struct names flag_names(const struct command *c)
     name_if(&n, c->flags & CMD_READONLY, "readonly");
     name_if(&n, c->flags & CMD_DENYOOM, "denyoom");
     name_if(&n, c->flags & CMD_ADMIN, "admin");
+    name_if(&n, strcmp(c->group, "pubsub") == 0, "pubsub");
     name_if(&n, c->flags & CMD_NOSCRIPT, "noscript");
     name_if(&n, c->awaits, "blocking");
     name_if(&n, c->flags & CMD_LOADING, "loading");
@@ -103,6 +104,7 @@ static struct names category_names(const struct command *c)
     name_if(&n, strcmp(c->group, "transactions") == 0, "@transaction");
     name_if(&n, strcmp(c->group, "scripting") == 0, "@scripting");
     name_if(&n, strcmp(c->group, "connection") == 0, "@connection");
+    name_if(&n, strcmp(c->group, "pubsub") == 0, "@pubsub");
     name_if(&n, c->flags & CMD_ADMIN, "@admin");
     name_if(&n, c->flags & CMD_ADMIN, "@dangerous");
     name_if(&n, true, c->flags & CMD_FAST ? "@fast" : "@slow");
@@ -402,6 +404,7 @@ static const struct {
     {"geo", "Places"},
     {"stream", "Streams"},
     {"generic", "Keys"},
+    {"pubsub", "Publish and subscribe"},
     {"transactions", "Transactions"},
     {"scripting", "Scripts"},
     {"snapshots", "Snapshots"},

@@ -46,6 +46,8 @@ enum cmd_flag {
     CMD_LIBRARY = 1 << 23,   /* about libraries of functions */
     CMD_NOAUTH = 1 << 24,    /* for who has not given the password yet */
     CMD_SCRIPTED = 1 << 25,  /* a local one that scripts may call all the same */
+    CMD_PUBLISH = 1 << 26,   /* has no keys, and leaves a notice in any view (redis/notice.h) */
+    CMD_LISTENING = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
 };
 
 /* The few that a node does something about, beside running them. */
@@ -125,7 +127,7 @@ struct command_rows {
     const struct command *row;
     const size_t *count;
 };
-#define COMMAND_ROWS 25
+#define COMMAND_ROWS 26
 extern const struct command_rows command_table[COMMAND_ROWS];
 
 /* Looks a command up by name (any case), and by its subcommand where it is a container. NULL:

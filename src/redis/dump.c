@@ -246,7 +246,7 @@ static bool make_all(struct view *v, struct bytes key, struct bytes commands)
 
 static void restore(struct view *v, const struct restoring *r, struct object *o, struct reply *out)
 {
-    size_t mark = v->effects.size;
+    struct view_mark mark = view_mark(v);
     struct bytes key = o->key, commands = bytes_of(r->payload.data + 1, r->payload.size - 1);
     int64_t expire_ms = !r->ttl ? -1 : r->absolute ? r->ttl : v->now_ms + r->ttl;
     object_delete(v, o);

@@ -14,6 +14,10 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
     if (g->stranger && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & CMD_JOINED))
         return REFUSE(TEXT_NOT_JOINED);
+    if (g->listens && !(c->flags & CMD_LISTENING))
+        return REFUSE("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
+                      "QUIT / RESET are allowed in this context",
+                      c->name);
     if (c->level > g->level)
         return REFUSE("ERR '%s' is there once all nodes are upgraded: it needs level %u, and the "
                       "cluster is at %u (INFO server)",
@@ -62,14 +66,14 @@ static bool may_call(const struct gate *g, const struct command *c, const struct
         return REFUSE("ERR Wrong number of args calling Redis command from script");
     if (!(c->flags & CMD_SCRIPTED) && (!multi_takes(c) || c->flags & CMD_NOSCRIPT))
         return REFUSE("ERR This Redis command is not allowed from script");
-    if (g->read_only && c->flags & CMD_WRITE)
+    if (g->read_only && c->flags & (CMD_WRITE | CMD_PUBLISH))
         return REFUSE("ERR Write commands are not allowed from read-only scripts.");
     return true;
 }
 
 static bool may_trace(const struct command *c, struct reply *out)
 {
-    if (c->kind == CMD_IS_EXEC || multi_takes(c)) return true;
+    if (c->kind == CMD_IS_EXEC || (multi_takes(c) && c->first)) return true;
     return REFUSE(
         "ERR TRACE follows one command on keys; this one has none, or concerns all groups");
 }
@@ -82,7 +86,7 @@ static bool may_have_token(const struct gate *g, struct bytes token, const struc
     if (c->kind == CMD_IS_EXEC || c->kind == CMD_IS_COMMIT) return true;
     if (g->way == GATE_MULTI)
         return REFUSE("ERR inside MULTI only EXEC has a token: IDEMPOTENT token EXEC");
-    if (!multi_takes(c))
+    if (!multi_takes(c) || !c->first)
         return REFUSE("ERR IDEMPOTENT is for EXEC, COMMIT and commands on keys, not for '%s'",
                       c->name);
     if (c->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("0")))

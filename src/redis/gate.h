@@ -14,6 +14,7 @@ struct gate {
     bool read_only; /* BEGIN READ ONLY, EVAL_RO */
     uint8_t level;  /* of the cluster */
     bool stranger;  /* has not given the password */
+    bool listens;   /* has subscribed, and speaks RESP2 */
     bool unjoined;  /* the node knows no groups yet */
 };
 

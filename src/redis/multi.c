@@ -106,7 +106,8 @@ void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes k
 
 bool multi_takes(const struct command *c)
 {
-    return c->fn && c->first && !(c->flags & (CMD_SYSTEM | CMD_INTERNAL));
+    return c->fn && (c->first || c->flags & CMD_PUBLISH) &&
+           !(c->flags & (CMD_SYSTEM | CMD_INTERNAL));
 }
 
 /* ---- at the leader ---- */

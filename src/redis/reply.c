@@ -174,6 +174,11 @@ void reply_map(struct reply *r, size_t pairs)
         put_head(r->out, '*', (int64_t)pairs * 2);
 }
 
+void reply_push(struct reply *r, size_t count)
+{
+    put_head(r->out, r->version >= 3 ? '>' : '*', (int64_t)count);
+}
+
 void reply_set(struct reply *r, size_t count)
 {
     put_head(r->out, r->version >= 3 ? '~' : '*', (int64_t)count);

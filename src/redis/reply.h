@@ -36,6 +36,7 @@ void reply_nil_array(struct reply *r);           /* *-1 or _ */
 void reply_array(struct reply *r, size_t count); /* then count replies */
 void reply_map(struct reply *r,
                size_t pairs); /* then 2 * pairs replies; version 2: an array of that many */
+void reply_push(struct reply *r, size_t count); /* what nobody asked for; version 2: an array */
 void reply_set(struct reply *r, size_t count);
 /* Moves what was written last, from offset `from` on, to offset `to`: the head of an array or a map
  * whose count is known only behind it. */

@@ -34,6 +34,7 @@ const struct command_rows command_table[COMMAND_ROWS] = {
     {geo_commands, &geo_command_count},
     {dump_commands, &dump_command_count},
     {await_commands, &await_command_count},
+    {notice_commands, &notice_command_count},
 };
 
 /* ---- looking up ---- */

@@ -30,6 +30,7 @@ COMMANDS(streams);       /* streams.c */
 COMMANDS(stream_read);   /* stream_read.c: XREAD and XREADGROUP */
 COMMANDS(stream_groups); /* stream_groups.c, and XINFO */
 COMMANDS(await);         /* await.c: what nodes ask for clients that wait */
+COMMANDS(notice);        /* notice.c: publish and subscribe */
 COMMANDS(geo);           /* geo.c */
 COMMANDS(dump);          /* dump.c: values in Redis's format */
 COMMANDS(keys);          /* keys.c and scan.c: keys of any type, and the key space */

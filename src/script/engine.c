@@ -277,10 +277,10 @@ static int run_protected(lua_State *L)
     return lua_error(L);
 }
 
-static void run_failed(struct script_engine *e, size_t effects, size_t before)
+static void run_failed(struct script_engine *e, struct view_mark mark, size_t before)
 {
     struct buf text = {0};
-    view_rewind(e->view, effects);
+    view_rewind(e->view, mark);
     e->out->out->size = before;
     if (e->ending)
         limit_text(e, &text);
@@ -296,7 +296,8 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
                        struct reply *out)
 {
     struct script_engine *e = (struct script_engine *)r;
-    size_t effects = v->effects.size, before = out->out->size;
+    struct view_mark mark = view_mark(v);
+    size_t before = out->out->size;
     if (call->code.size > SCRIPT_CODE_MAX) {
         reply_errorf(out, "ERR a script has at most %u KiB", SCRIPT_CODE_MAX >> 10);
         return;
@@ -311,7 +312,7 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
     bool fine = run_bounded(e, run_protected);
     scout_end(&e->scout, v);
     ASSERT(e->ending != END_VIEW || v->missed);
-    if (!fine && !v->missed) run_failed(e, effects, before);
+    if (!fine && !v->missed) run_failed(e, mark, before);
     run_end(e);
     e->view = NULL, e->call = NULL, e->out = NULL;
 }

@@ -21,6 +21,7 @@ void view_init(struct view *v)
 void view_deinit(struct view *v)
 {
     buf_deinit(&v->effects);
+    buf_deinit(&v->notices);
     buf_deinit(&v->miss_lo);
     buf_deinit(&v->miss_hi);
     mem_free(v->writes);
@@ -54,6 +55,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->scripts = NULL;
     v->ahead = NULL;
     v->touch = NULL;
+    v->audience = NULL;
+    buf_clear(&v->notices);
     v->guesses = 0;
     v->hold = NULL;
     v->level = UINT8_MAX;
@@ -301,12 +304,14 @@ static void write_again(struct view *v, const struct effect *e)
     if (e->op == EFFECT_PUT || e->op == EFFECT_DEL) write_add(v, &w);
 }
 
-void view_rewind(struct view *v, size_t effects)
+void view_rewind(struct view *v, struct view_mark to)
 {
+    size_t effects = to.effects;
     struct effect e;
     ASSERT(effects <= v->effects.size && !v->wiped && !v->alone);
     v->missed = v->untouched = false;
     v->refused = VIEW_ALLOWED;
+    v->notices.size = to.notices;
     if (effects == v->effects.size) return;
     v->effects.size = effects;
     v->overwritten = 0;

@@ -89,6 +89,8 @@ struct view {
     uint64_t work, work_max;        /* ns, or so, that it has taken; and may (view_begin: any) */
     view_toucher *touch;            /* the runner's; NULL after view_begin: any key will do */
     void *touch_ctx;
+    const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
+    struct buf notices;              /* what is published once this is done (redis/notice.h) */
     uint32_t guesses; /* set by `touch` as it says no: so many more keys it would take on a guess */
 
     struct buf
@@ -132,9 +134,16 @@ enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bo
  */
 void view_miss_all(struct view *v, struct bytes lo, struct bytes hi);
 
-/* Undoes what was written since there were `effects` bytes of effects, and that anything missed or
+struct view_mark {
+    size_t effects, notices; /* bytes of each */
+};
+static inline struct view_mark view_mark(const struct view *v)
+{
+    return (struct view_mark){v->effects.size, v->notices.size};
+}
+/* Undoes what was written and published since, and that anything missed or
  * was refused. Only for what puts, deletes, trashes and counts. */
-void view_rewind(struct view *v, size_t effects);
+void view_rewind(struct view *v, struct view_mark to);
 
 /* Whether no later effect of this view makes it void. */
 bool view_is_last(const struct view *v, const struct effect *e);

@@ -55,7 +55,7 @@ static void expect_sound(const struct command *c)
     static const char *groups[] = {"list",         "set",       "sorted-set", "stream", "string",
                                    "hash",         "generic",   "connection", "server", "cluster",
                                    "transactions", "scripting", "snapshots",  "jobs",   "bitmap",
-                                   "hyperloglog",  "geo"};
+                                   "hyperloglog",  "geo",       "pubsub"};
     bool known = false, container = c->flags & CMD_CONTAINER;
     char name[COMMAND_NAME_MAX];
 
@@ -71,7 +71,7 @@ static void expect_sound(const struct command *c)
         fail_msg("%s: a function, or none", name);
     if ((c->flags & CMD_WRITE) && (c->flags & CMD_READONLY))
         fail_msg("%s: writes and only reads", name);
-    if (c->fn && !(c->flags & (CMD_WRITE | CMD_READONLY)))
+    if (c->fn && !(c->flags & (CMD_WRITE | CMD_READONLY | CMD_PUBLISH)))
         fail_msg("%s: neither writes nor reads", name);
     if ((c->first > 0) != (c->step > 0)) fail_msg("%s: keys", name);
     if (c->parent && !(command_named(c->parent)->flags & CMD_CONTAINER))

@@ -298,7 +298,7 @@ static void rig_mark_or_rewind(struct rig *r)
         map_copy(&r->kept, &r->twin);
         r->mark = r->view.effects.size;
     } else if (dice == 1 || (r->view.missed && dice < 30)) {
-        view_rewind(&r->view, r->mark);
+        view_rewind(&r->view, (struct view_mark){r->mark});
         map_copy(&r->twin, &r->kept);
     }
 }

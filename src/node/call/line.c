@@ -132,6 +132,16 @@ void client_answer_ran(struct client *c, struct hold hold, size_t held_before,
     a->slot = (int16_t)slot;
 }
 
+void client_tell(struct client *c, struct bytes push)
+{
+    if (c->answer_seq >= c->pushes_after) return buf_append_bytes(io_conn_out(c->conn), push);
+    buf_append_bytes(&c->held, push);
+    *answer_add(c) =
+        (struct answer){.hold = HOLD_NONE, .size = (uint32_t)push.size, .began = c->node->now};
+    c->pushes_after = c->answer_seq + c->answer_count;
+    c->node->advanced = true;
+}
+
 /* By those that came before, so that most replies fit. */
 static size_t room_for(const struct client *c)
 {
@@ -172,7 +182,8 @@ static uint32_t first_to_rescue(const struct client *c)
 {
     for (uint32_t i = c->answer_count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
         const struct request *r = client_answer_at(c, i - 1)->request;
-        if (r && (r->group == UINT32_MAX || r->command->awaits)) return i;
+        if (!r || r->command->flags & CMD_PUBLISH) continue;
+        if (r->group == UINT32_MAX || r->command->awaits) return i;
     }
     return 0;
 }

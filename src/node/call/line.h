@@ -67,9 +67,11 @@ struct client {
     bool script_asked, script_failed; /* ... and the answer to that has come; it was none */
     bool stalled_for_functions;
     struct undumping *undumping; /* RESTORE: its payload is being read (restore.c) */
-    struct multi *multi;         /* MULTI and WATCH (multi.c); NULL: neither */
-    struct session *session;     /* BEGIN (session.c); NULL: none */
-    uint64_t *written;           /* bit per group: written to since the last WAIT; NULL: none */
+    struct listener *listener;   /* its subscriptions (post.h); NULL: none */
+    uint64_t pushes_after;
+    struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
+    struct session *session; /* BEGIN (session.c); NULL: none */
+    uint64_t *written;       /* bit per group: written to since the last WAIT; NULL: none */
     uint32_t written_words;
     char name[64], lib_name[64], lib_version[32];
     uint64_t created_at, active_at;
@@ -100,6 +102,8 @@ static inline struct answer *client_answer_at(const struct client *c, uint32_t i
 {
     return &c->answers[(c->answer_head + i) & (c->answer_capacity - 1)];
 }
+/* What it has not asked for leaves at once, or behind the answers before `pushes_after`. */
+void client_tell(struct client *c, struct bytes push);
 void client_hold_bytes(struct client *c, struct request *r, size_t bytes);
 /* Its reply takes so much of what the client may have waiting. */
 void client_reserve(struct request *r, size_t bytes);

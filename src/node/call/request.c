@@ -118,6 +118,22 @@ static void unmap(struct request *r)
     room_settle(r);
 }
 
+void request_notices(struct request *r, struct bytes notices)
+{
+    buf_clear(&r->notices);
+    if (!notices.size) return;
+    buf_append_bytes(&r->notices, notices);
+    if (r->client) client_hold_bytes(r->client, r, notices.size);
+}
+
+/* A client's requests end in their order, as their answers leave: so that is the order of what it
+ * publishes, and who hears of it finds all that it wrote before. */
+static void publish(struct request *r)
+{
+    if (r->state == REQUEST_DONE) buf_append_bytes(&r->node->notices, buf_bytes(&r->notices));
+    buf_deinit(&r->notices);
+}
+
 static void request_end(struct request *r)
 {
     buf_deinit(&r->bytes);
@@ -127,6 +143,7 @@ static void request_end(struct request *r)
 
 void request_free(struct request *r)
 {
+    if (r->notices.data) publish(r);
     trace_end(r->timeline);
     if (r->waiter) waits_drop(&r->node->group[r->group]->waits, r->waiter);
     if (r->blocked) r->node->call->ends(r);
@@ -263,7 +280,9 @@ void request_done(struct request *r)
                            &(struct wire_reply){.id = r->origin_id,
                                                 .status = WIRE_DONE,
                                                 .upto = r->hold.upto,
-                                                .reply = buf_bytes(&r->reply)});
+                                                .reply = buf_bytes(&r->reply),
+                                                .notices = buf_bytes(&r->notices)});
+        if (r->origin_conn) buf_clear(&r->notices);
         request_free(r);
     } else if (r->done) {
         r->done(r->done_ctx, request_outcome(r));
@@ -294,6 +313,7 @@ static void request_error(struct request *r, const char *text)
 static void wait_again(struct request *r)
 {
     ASSERT(r->group < r->node->group_count);
+    buf_clear(&r->notices);
     request_wait(r, r->node->group[r->group]);
     if (r->client && !r->client->barrier) r->client->barrier = r;
 }
@@ -307,6 +327,7 @@ bool request_asks_again(struct request *r)
 
 void request_status(struct request *r, enum wire_status status)
 {
+    if (!MUTANT(MUTANT_NOTICE_UNDONE)) buf_clear(&r->notices);
     if (r->origin) {
         if (r->origin_conn)
             peer_put_reply(r->node->peers[r->origin],
@@ -504,6 +525,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     case RAN_DONE: break;
     }
     if (await_is_word(r->command, buf_bytes(&r->reply))) r->hold = HOLD_NONE;
+    request_notices(r, buf_bytes(&n->view.notices));
     request_evaluated(r);
     return ATTEMPT_OVER;
 }
@@ -789,7 +811,10 @@ void request_replied(struct peer *p, const struct wire_reply *w)
 {
     struct node *n = p->node;
     struct request *r = map_get(&n->requests_by_id, w->id);
-    if (!r || r->state != REQUEST_FORWARDED) return; /* given up meanwhile */
+    if (!r || r->state != REQUEST_FORWARDED) { /* given up meanwhile, and done all the same */
+        buf_append_bytes(&n->notices, w->notices);
+        return;
+    }
     if (w->status == WIRE_LARGE) {
         room_wanted(r, w->reply);
         return;
@@ -797,6 +822,7 @@ void request_replied(struct peer *p, const struct wire_reply *w)
     unmap(r);
     if (w->status == WIRE_DONE && !wait_asks_again(r, w->reply)) {
         note_seen(r, w->upto);
+        request_notices(r, w->notices);
         buf_clear(&r->reply);
         if (r->traced)
             trace_reply(r, w->reply);

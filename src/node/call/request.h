@@ -100,6 +100,7 @@ struct request {
     call_done *done;
     void *done_ctx;
 
+    struct buf notices;      /* of its reply: published when it ends, if it is DONE */
     struct buf bytes, reply; /* last: a spare request keeps their memory */
 };
 
@@ -146,6 +147,8 @@ struct request *request_parent(struct client *c, const struct command *cmd,
 void request_rests(struct request *r, bool rests);
 /* What waits behind it, or it itself, is looked at again. */
 void request_nudge(struct request *r);
+/* These go with the reply that it has now. Copied. */
+void request_notices(struct request *r, struct bytes notices);
 /* Its reply is complete: goes to whoever asked. The request may be gone after it. */
 void request_done(struct request *r);
 /* Its reply is there, and leaves when its hold is fulfilled. */

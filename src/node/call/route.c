@@ -102,8 +102,8 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
     case SLOT_NONE: break;
     }
     if (script_is(cmd) && !script_check_keys(&request, out)) return NULL;
-    bool sound = keys_of(cmd, &request, &k);
-    bool keyless = k.group == -1 && script_is_in(cmd, &request);
+    bool sound = keys_of(cmd, &request, &k) || cmd->flags & CMD_PUBLISH;
+    bool keyless = k.group == -1 && script_needs_no_keys(cmd, &request);
     if (!sound && cmd->flags & CMD_NUMKEYS && request.count == a->count && !script_is(cmd))
         return n->group[0]; /* any will do: the command says what is wrong before it reads */
     if (!sound || (k.group == -1 && !keyless)) {

@@ -21,7 +21,7 @@
 
 struct savepoint {
     struct bytes name;
-    size_t effects;
+    struct view_mark mark;
 };
 
 struct session {
@@ -295,7 +295,7 @@ void session_savepoint(struct client *c, const struct cmd_args *a, struct reply 
     }
     s->savepoint = mem_realloc(s->savepoint, (s->savepoints + 1) * sizeof *s->savepoint);
     s->savepoint[s->savepoints++] = (struct savepoint){
-        bytes_of(mem_dup(name.data, name.size), name.size), s->t->view->effects.size};
+        bytes_of(mem_dup(name.data, name.size), name.size), view_mark(s->t->view)};
     reply_ok(out);
 }
 
@@ -307,7 +307,7 @@ static void rollback_to(struct session *s, struct bytes name, struct reply *out)
         reply_error(out, "ERR no such savepoint in this transaction");
         return;
     }
-    view_rewind(s->t->view, s->savepoint[i - 1].effects);
+    view_rewind(s->t->view, s->savepoint[i - 1].mark);
     savepoints_cut(s, i);
     reply_ok(out);
 }

@@ -34,6 +34,7 @@ static void transaction_free(struct transaction *t)
     list_remove(&t->link);
     if (t->trace) txn_trace_end(t);
     rows_free(t->rows);
+    buf_deinit(&t->notices);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].owned) mem_free((void *)t->item[i].key.data);
@@ -391,6 +392,7 @@ static void on_answered(struct transaction *t, uint8_t outcome)
             client_saw(t->r->client, t->part[i].group, t->part[i].upto);
         }
         t->node->stats.txn_committed++;
+        request_notices(t->r, buf_bytes(&t->notices));
         transaction_answer(t);
         break;
     case TXN_ABORTED: aborted(t); break;

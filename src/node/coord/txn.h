@@ -61,7 +61,7 @@ struct transaction {
     bool finds_keys;   /* it comes to keys by itself, as scripts do */
     uint32_t found;    /* ... so many locks were asked for in that way */
     struct map missed; /* hash of a collection -> how often a row of it was */
-    struct buf reply, error;
+    struct buf reply, error, notices;
     struct txn_trace *trace; /* NULL: nobody wants to see its path */
     /* An open one: BEGIN was said, and its commands come one by one. */
     struct view *view;       /* what they have written; NULL: it is none */

@@ -237,6 +237,7 @@ static void vote(struct transaction *t, const struct view *v)
 {
     if (t->view || t->roams) transaction_put_all_items(t);
     split_effects(t, v);
+    buf_append_bytes(&t->notices, buf_bytes(&v->notices));
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);
     else
@@ -260,6 +261,7 @@ static void view_run(struct transaction *t, struct view *v)
     v->reply_max = REPLY_MAX;
     v->scripts = script_engine_runner(t->node->scripts.engine);
     v->level = node_level(t->node);
+    v->audience = t->node->audience;
     v->touch = touch;
     v->touch_ctx = t;
     t->wants = false;
@@ -314,11 +316,11 @@ void transaction_open_view(struct transaction *t)
 static void evaluate_one(struct transaction *t)
 {
     struct view *v = t->view;
-    size_t before = v->effects.size;
+    struct view_mark before = view_mark(v);
     struct prng random = v->random;
     view_run(t, v);
     bool missed = v->missed && !v->refused;
-    uint32_t more = v->missed ? UINT32_MAX : upgrade(t, v, before);
+    uint32_t more = v->missed ? UINT32_MAX : upgrade(t, v, before.effects);
     if (v->refused) reply_refused(t, v);
     if (v->missed || more != UINT32_MAX) view_rewind(v, before);
     if (missed || more != UINT32_MAX) v->random = random; /* to come to the same keys again */
@@ -334,7 +336,7 @@ static void commit(struct transaction *t)
 {
     struct view *v = t->view;
     struct reply out = {&t->reply, t->r->version};
-    size_t before = v->effects.size;
+    struct view_mark before = view_mark(v);
     enum view_result done = VIEW_ABSENT;
     buf_clear(&t->reply);
     v->reply = NULL;

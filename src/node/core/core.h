@@ -119,7 +119,10 @@ struct node {
     bool advanced; /* something was applied or confirmed since replies were last released */
 
     struct door door;
-    struct buf password; /* of clients; empty: none */
+    struct post *post;               /* who has subscribed to what (post.c), */
+    const struct audience *audience; /* ... as commands see it */
+    struct buf notices;              /* of commands that are done, in this turn */
+    struct buf password;             /* of clients; empty: none */
     struct health health;
     struct node_stats stats;
     uint64_t ops_per_s, ops_at, ops_before; /* commands in the last second */

@@ -12,6 +12,8 @@
 
 struct fleet_hooks {
     void (*job_frame)(struct peer *p, struct bytes payload);
+    bool (*post_frame)(struct peer *p, struct bytes payload); /* false: malformed */
+    void (*peer_lost)(struct peer *p);                     /* the connection on which these came */
     void (*report)(struct node *n, struct wire_report *r); /* what the node says of itself */
 };
 

@@ -319,6 +319,9 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_SNAP_CHUNK: transfer_on_chunk(p, payload); return true;
     case WIRE_SNAP_ACK: transfer_on_ack(p, payload); return true;
     case WIRE_JOB: n->fleet->job_frame(p, payload); return true;
+    case WIRE_POST:
+        if (!n->fleet->post_frame(p, payload)) break;
+        return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;
         return true;
@@ -432,6 +435,7 @@ void peers_noted(struct node *n)
 static void in_lost(struct peer *p)
 {
     request_conn_lost(p->node, p->in);
+    p->node->fleet->peer_lost(p);
     buf_clear(&p->replies);
     buf_clear(&p->in_frames);
     bulk_reset(&p->in_bulk);

@@ -24,18 +24,6 @@
 
 /* ---- answers ---- */
 
-/* Lets go of what was taken from the front of a queue. */
-static void drop_taken(struct buf *queue, size_t *at)
-{
-    if (*at == queue->size) {
-        *at = queue->size = 0;
-        if (queue->capacity > 64 * 1024) buf_deinit(queue);
-    } else if (*at > 256 * 1024 && *at > queue->size / 2) {
-        buf_drop_front(queue, *at);
-        *at = 0;
-    }
-}
-
 static void request_finish(struct client *c, struct request *r, struct buf *out, bool silent)
 {
     size_t size = r->reply.size, less = c->reply_expected - c->reply_expected / 8;
@@ -89,8 +77,8 @@ void client_release(struct client *c)
     while (c->answer_count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && answer_send(c))
         sent = true;
     if (sent && had_enough && c->barrier) request_nudge(c->barrier); /* it may have its turn */
-    drop_taken(&c->held, &c->held_at);
-    drop_taken(&c->said, &c->said_at);
+    buf_drop_taken(&c->held, &c->held_at);
+    buf_drop_taken(&c->said, &c->said_at);
     if (c->answer_count == 0 || block_waits(client_first_request(c))) list_remove(&c->waiting);
     if (c->closing && c->answer_count == 0) {
         struct io_conn *conn = c->conn;
@@ -145,6 +133,7 @@ void client_end(struct client *c)
     request_client_gone(n, c);
     n->held_back -= c->held_back;
     session_free(c);
+    listener_free(c);
     script_client_gone(c);
     restore_client_gone(c);
     list_remove(&c->link);
@@ -300,11 +289,22 @@ static void close_stuck(struct client *c)
     io_conn_close(conn, true);
 }
 
+static void close_slow(struct client *c)
+{
+    struct io_conn *conn = c->conn;
+    node_log(c->node, "subscriber %llu at %s is closed: %zu KiB of messages wait for it",
+             (unsigned long long)c->id, conn->peer,
+             (io_conn_backlog(conn) + c->held.size - c->held_at) >> 10);
+    c->node->stats.stuck++;
+    client_end(c);
+    io_conn_close(conn, false);
+}
+
 /* CONFIG SET timeout: it asks for nothing, and waits for nothing. */
 static bool is_idle(const struct client *c)
 {
     uint64_t most = c->node->idle_ns;
-    return most && !c->answer_count && !c->session && !c->stalled &&
+    return most && !c->answer_count && !c->session && !c->stalled && !c->listener &&
            c->node->now - c->active_at > most;
 }
 
@@ -332,6 +332,8 @@ void clients_slow(struct node *n)
         struct client *c = LIST_OF(l, struct client, link);
         if (is_stuck(c))
             close_stuck(c);
+        else if (c->listener && c->listener->too_slow)
+            close_slow(c);
         else if (is_idle(c))
             close_idle(c);
         else if (c->paused && (!block_waits(c->barrier) || is_turn_of(c)))

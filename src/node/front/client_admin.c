@@ -8,16 +8,18 @@ static void client_line(struct client *c, struct buf *out)
     char command[COMMAND_NAME_MAX] = "NULL";
     if (c->last_command) command_full_name(c->last_command, command);
     buf_printf(out,
-               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=0 sub=0 "
-               "psub=0 ssub=0 multi=%lld qbuf=0 qbuf-free=0 ",
+               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=0 sub=%u "
+               "psub=%u ssub=%u multi=%lld qbuf=0 qbuf-free=0 ",
                (unsigned long long)c->id, c->conn->peer, n->listen, (unsigned long long)c->id,
                c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
                (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
                c->barrier && c->barrier->blocked ? "b"
                : multi_count(c) >= 0             ? "x"
+               : c->listener                     ? "P"
                : c->readonly                     ? "r"
                                                  : "N",
-               (long long)multi_count(c));
+               listener_count(c, TOPIC_CHANNEL), listener_count(c, TOPIC_PATTERN),
+               listener_count(c, TOPIC_SHARD), (long long)multi_count(c));
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
                "cmd=%s user=default redir=-1 resp=%u lib-name=%s lib-ver=%s\n",
@@ -129,13 +131,20 @@ static int shown(struct bytes word)
     return (int)(word.size < 64 ? word.size : 64);
 }
 
-/* TYPE: all clients here are normal ones. False: answered. */
-static bool type_parse(struct local *l, struct bytes word, bool *nobody)
+enum { TYPE_NORMAL = 1, TYPE_PUBSUB = 2 };
+
+static bool is_spared(const struct client *c, unsigned spared)
 {
-    static const char *const types[] = {"normal", "master", "replica", "slave", "pubsub"};
+    return spared & (c->listener ? TYPE_PUBSUB : TYPE_NORMAL);
+}
+
+/* TYPE: all others are spared. False: answered. */
+static bool type_parse(struct local *l, struct bytes word, unsigned *spared)
+{
+    static const char *const types[] = {"normal", "pubsub", "master", "replica", "slave"};
     for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
         if (!bytes_equal_nocase(word, types[i])) continue;
-        *nobody |= i > 0;
+        *spared |= ~(1u << i);
         return true;
     }
     reply_errorf(l->out, "ERR Unknown client type '%.*s'", shown(word), (const char *)word.data);
@@ -160,15 +169,17 @@ static bool list_ids(struct local *l, struct buf *text)
 static void local_client_list(struct local *l)
 {
     struct buf text = {0};
-    bool nobody = false, all = l->a->count == 2, typed = l->a->count == 4 && arg_is(l, 2, "type");
+    unsigned spared = 0;
+    bool all = l->a->count == 2, typed = l->a->count == 4 && arg_is(l, 2, "type");
     if (l->a->count > 3 && arg_is(l, 2, "id")) {
         if (list_ids(l, &text)) reply_verbatim(l->out, buf_bytes(&text));
     } else if (!all && !typed) {
         reply_error(l->out, ERR_SYNTAX);
-    } else if (all || type_parse(l, l->a->v[3], &nobody)) {
+    } else if (all || type_parse(l, l->a->v[3], &spared)) {
         const struct list *clients = &l->n->clients;
-        for (struct list *at = clients->next; !nobody && at != clients; at = at->next)
-            client_line(LIST_OF(at, struct client, link), &text);
+        for (struct list *at = clients->next; at != clients; at = at->next)
+            if (!is_spared(LIST_OF(at, struct client, link), spared))
+                client_line(LIST_OF(at, struct client, link), &text);
         reply_verbatim(l->out, buf_bytes(&text));
     }
     buf_deinit(&text);
@@ -177,7 +188,8 @@ static void local_client_list(struct local *l)
 struct kill {                 /* whom: all that is said is true of them */
     int64_t id;               /* 0: any */
     struct bytes addr, laddr; /* data NULL: any */
-    bool nobody, skip_me;
+    unsigned spared;
+    bool skip_me;
 };
 
 /* False: answered. */
@@ -188,7 +200,7 @@ static bool kill_option(struct local *l, uint32_t i, struct kill *k)
         if (bytes_to_i64(value, &k->id) && k->id > 0) return true;
         reply_error(l->out, "ERR client-id should be greater than 0");
     } else if (arg_is(l, i, "type")) {
-        return type_parse(l, value, &k->nobody);
+        return type_parse(l, value, &k->spared);
     } else if (arg_is(l, i, "user")) {
         if (bytes_equal(value, BYTES("default"))) return true;
         reply_errorf(l->out, "ERR No such user '%.*s'", shown(value), (const char *)value.data);
@@ -222,7 +234,8 @@ static bool kill_parse(struct local *l, struct kill *k)
 
 static bool kill_matches(const struct local *l, const struct kill *k, const struct client *c)
 {
-    if (k->nobody || (k->skip_me && c == l->c) || (k->id && c->id != (uint64_t)k->id)) return false;
+    if (is_spared(c, k->spared) || (k->skip_me && c == l->c) || (k->id && c->id != (uint64_t)k->id))
+        return false;
     return (!k->addr.data || bytes_equal(k->addr, bytes_str(c->conn->peer))) &&
            (!k->laddr.data || bytes_equal(k->laddr, bytes_str(l->n->listen)));
 }

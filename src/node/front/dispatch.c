@@ -25,8 +25,10 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
                         struct reply *out)
 {
     struct node *n = c->node;
-    struct gate gate = {
-        .level = node_level(n), .stranger = auth_is_stranger(c), .unjoined = !n->group_count};
+    struct gate gate = {.listens = c->listener && c->version == 2,
+                        .level = node_level(n),
+                        .stranger = auth_is_stranger(c),
+                        .unjoined = !n->group_count};
     if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
     if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
     if (!gate_admits(&gate, cmd, a, out)) return false;
@@ -36,14 +38,17 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     return false;
 }
 
-/* CLIENT PAUSE. True: the client is stalled until that is over. */
+/* By CLIENT PAUSE; or it may publish, and subscribers are far behind. True: the client is stalled.
+ */
 static bool is_held_back(struct client *c, const struct command *cmd)
 {
     struct node *n = c->node;
     bool exec = cmd->kind == CMD_IS_EXEC;
-    if (n->now >= n->hold_until || cmd->flags & CMD_NOPAUSE) return false;
+    uint32_t flags = exec ? multi_flags(c) : cmd->flags;
+    bool paused = n->now < n->hold_until && !(cmd->flags & CMD_NOPAUSE) &&
+                  (n->holds_all || flags & (CMD_WRITE | CMD_PUBLISH));
+    if (!paused && !(flags & CMD_PUBLISH && post_lags(n))) return false;
     if (multi_count(c) >= 0 && !exec) return false; /* it is only queued */
-    if (!n->holds_all && !((exec ? multi_flags(c) : cmd->flags) & CMD_WRITE)) return false;
     c->stalled = c->held_back = true;
     n->held_back++;
     return true;
@@ -61,6 +66,8 @@ static void carry_out(struct client *c, const struct command *cmd, const struct 
         local_command(c, cmd, a, out);
     } else if (c->session) {
         session_command(c, cmd, a, out);
+    } else if (cmd->flags & CMD_PUBLISH) {
+        dispatch_publish(c, cmd, a);
     } else if (cmd->spread != CMD_SPREAD_NONE) {
         request_spread(c, cmd, a);
     } else {

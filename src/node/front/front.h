@@ -1,6 +1,6 @@
 /* front: what clients see. Connections (client.c); a command is found and admitted (dispatch.c),
  * then queued (multi.c), answered by the node itself (local.h) or sent to its groups (send.c);
- * clients that wait for keys (block.c).
+ * clients that wait for keys (block.c), or listen to channels (post.h).
  *
  * Nobody uses it but the turn. A new command on keys needs nothing here: it is a function and a row
  * in its type's file in src/redis.
@@ -12,6 +12,7 @@
 
 #include "node/coord/coord.h"
 #include "node/fleet/fleet.h"
+#include "node/front/post.h"
 #include "node/work/job.h"
 
 enum script_resolved {
@@ -111,6 +112,8 @@ void script_client_gone(struct client *c);
 /* Evaluates it, forwards it, or makes a request of it. */
 void dispatch_group(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     struct group *g, int32_t slot);
+/* PUBLISH by itself needs no group. */
+void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Does a client's command anew, which is neither waited for nor under way. */
 void dispatch_again(struct request *r);
 /* As dispatch_group, with its path: the reply is an array of lines and the command's own. */

@@ -149,8 +149,14 @@ static void info_stats(struct client *c, struct buf *out)
                (unsigned long long)s->keys_found, (unsigned long long)s->keys_absent,
                (unsigned long long)s->expired, (unsigned long long)n->usage.errors,
                (unsigned long long)s->net_out);
-    buf_append_bytes(out, BYTES("evicted_keys:0\r\nevicted_clients:0\r\npubsub_channels:0\r\n"
-                                "pubsub_patterns:0\r\nlatest_fork_usec:0\r\ntotal_forks:0\r\n"
+    const struct post *post = c->node->post;
+    buf_printf(out,
+               "pubsub_channels:%u\r\npubsub_patterns:%u\r\npubsubshard_channels:%u\r\npubsub_"
+               "dropped:%llu\r\n",
+               post->used[TOPIC_CHANNEL], post->used[TOPIC_PATTERN], post->used[TOPIC_SHARD],
+               (unsigned long long)post->dropped);
+    buf_append_bytes(out, BYTES("evicted_keys:0\r\nevicted_clients:0\r\n"
+                                "latest_fork_usec:0\r\ntotal_forks:0\r\n"
                                 "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
     buf_printf(out,
                "transactions_over_groups:%llu\r\ntransactions_retried:%llu\r\ntransactions_aborted:"

@@ -12,6 +12,13 @@
 
 /* ---- connection ---- */
 
+static void pong_as_message(struct local *l)
+{
+    reply_array(l->out, 2);
+    reply_bulk_str(l->out, "pong");
+    reply_bulk(l->out, l->a->count == 2 ? l->a->v[1] : BYTES(""));
+}
+
 /* Whoever waits for PONG sends commands next. */
 static void local_ping(struct local *l)
 {
@@ -19,6 +26,8 @@ static void local_ping(struct local *l)
         reply_error(l->out, TEXT_NOT_JOINED);
     else if (l->a->count > 2)
         reply_error(l->out, "ERR wrong number of arguments for 'ping' command");
+    else if (l->c->listener && l->c->version == 2)
+        pong_as_message(l);
     else if (l->a->count == 2)
         reply_bulk(l->out, l->a->v[1]);
     else
@@ -50,6 +59,7 @@ static void local_reset(struct local *l)
     c->known = !l->n->password.size;
     c->readonly = c->no_evict = c->no_touch = false;
     multi_free(c);
+    listener_free(c);
     session_free(c);
     reply_simple(l->out, "RESET");
 }
@@ -175,6 +185,7 @@ static void local_hello(struct local *l)
     }
     if (name.size) copy_word(c->name, sizeof c->name, name);
     c->version = l->out->version = version;
+    c->pushes_after = c->answer_seq + c->answer_count + 1; /* they are of that version */
     reply_map(l->out, 7);
     reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
     reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, "7.2.0");
@@ -571,8 +582,8 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void locals_init(struct node *n)
 {
-    const struct local_row *all[] = {locals,        client_locals, cluster_locals,
-                                     config_locals, job_locals,    snapshot_locals};
+    const struct local_row *all[] = {locals,     client_locals, cluster_locals, config_locals,
+                                     job_locals, pubsub_locals, snapshot_locals};
     n->locals = mem_zalloc(command_rows() * sizeof *n->locals);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_row *row = all[i]; row->name; row++) bind_row(n, row->name, row);

@@ -54,6 +54,33 @@ static void dispatch_kept(struct client *c, const struct command *cmd, const str
     if (request_evaluate(r, g) == ATTEMPT_WAITS) c->barrier = r;
 }
 
+/* What was evaluated has notices, which only a request can keep: it takes the reply from `held`. */
+static void answer_with_notices(struct request *r, struct hold hold, size_t held_before)
+{
+    struct buf *held = &r->client->held;
+    buf_append(&r->reply, held->data + held_before, held->size - held_before);
+    held->size = held_before;
+    client_reserve(r, r->reply.size);
+    r->hold = hold;
+    r->sent = true;
+    request_notices(r, buf_bytes(&r->node->view.notices));
+    request_evaluated(r);
+}
+
+void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct view *v = &c->node->view;
+    struct request *r = client_request(c);
+    if (c->async == 1) c->async_epoch = c->node->leader_epoch;
+    r->command = cmd;
+    r->group = UINT32_MAX;
+    view_begin(v, &(struct view_source){0}, 0, 0, 0, 0, 0);
+    v->audience = c->node->audience;
+    cmd->fn(v, a, &(struct reply){&r->reply, r->version});
+    request_notices(r, buf_bytes(&v->notices));
+    request_done(r);
+}
+
 /* --redirect moved: names the leader's client address, where one is known. */
 bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
 {
@@ -126,7 +153,10 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     switch (seat_run(g, cmd, a, (struct run_options){c->version, false, REPLY_MAX, NULL}, &c->held,
                      &hold)) {
     case RAN_DONE:
-        client_answer_ran(c, hold, before, cmd, a, slot);
+        if (n->view.notices.size)
+            answer_with_notices(make_request(c, cmd, a, g, slot), hold, before);
+        else
+            client_answer_ran(c, hold, before, cmd, a, slot);
         client_asked(c, g->id);
         break;
     case RAN_MISSED: (void)dispatch_later(c, cmd, a, g, slot, true); break;

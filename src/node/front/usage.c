@@ -93,7 +93,7 @@ void usage_note(struct client *c, const struct answer *a, struct bytes reply)
         u->failed += error;
         u->bucket[bucket_of(micros)]++;
     }
-    slow_note(c, (int64_t)micros);
+    if (a->command) slow_note(c, (int64_t)micros);
 }
 
 void usage_clear(struct node *n)

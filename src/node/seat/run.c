@@ -50,9 +50,9 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 /* Of a view whose command has ended: `before` the reply there were so many bytes. */
 size_t seat_reply_wants(struct view *v, size_t before)
 {
-    size_t size = v->reply->size - before;
+    size_t size = v->reply->size - before + v->notices.size;
     if (v->refused == VIEW_REPLY_TOO_LARGE) return size * ROOM_STEP; /* not read to its end */
-    if (v->reply->size > v->reply_max && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
+    if (before + size > v->reply_max && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
     return size;
 }
 
@@ -64,6 +64,7 @@ static void run_command(void *ctx, struct view *v)
     v->reply_max = before + r->room;
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
     v->level = node_level(r->group->node);
+    v->audience = r->group->node->audience;
     v->touch = touch;
     v->touch_ctx = r;
     if (seat_may_read_away(r->command))
@@ -175,7 +176,10 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, passed, g);
     if (result == SHARD_DONE && txn_is(cmd)) txn_ran(g, cmd, a);
     if (result == SHARD_DONE && job_begins(cmd, a)) n->seat->job_written(n);
-    if (result != SHARD_DONE) out->size = before; /* nothing happened */
+    if (result != SHARD_DONE) { /* nothing happened */
+        out->size = before;
+        buf_clear(&n->view.notices);
+    }
     if (result == SHARD_MISS) {
         n->stats.misses++;
         return RAN_MISSED;
@@ -205,7 +209,7 @@ bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd
     struct shard_task task = {.run = run_command, .ctx = &run};
     size_t before = out->size;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
-    if (result == SHARD_DONE) return true;
+    if (result == SHARD_DONE && !n->view.notices.size) return true;
     out->size = before;
     return false;
 }

@@ -165,8 +165,8 @@ void rebuild_slow(struct group *g);
     "OOM the disk of the leader is nearly full: writes are refused until there is room; reads "    \
     "and deletes go on"
 /* Evaluates a command at the group led here; the reply is appended to `out`, to leave when *hold is
- * fulfilled; it has `room` bytes at most, REPLY_MAX if nobody else knows better. But for RAN_DONE
- * nothing was appended, and nothing happened. */
+ * fulfilled; it has `room` bytes at most, REPLY_MAX if nobody else knows better. Its notices are in
+ * the node's view. But for RAN_DONE nothing was appended, and nothing happened. */
 enum ran {
     RAN_DONE,
     RAN_MISSED,  /* the node's view says what to fetch */

@@ -5,6 +5,8 @@
 #include "paxos/msg.h"
 #include "redis/resp.h"
 
+#define WITH_NOTICES 0x80 /* in a reply's status */
+
 static const uint8_t wire_magic[2] = {'s', 'y'};
 
 static uint64_t get_le(const uint8_t *p, int size)
@@ -157,6 +159,7 @@ uint64_t wire_frame_order(struct bytes frame)
         return stream ? wire_group_order(group) : 0;
     }
     case WIRE_COMMAND: (void)reader_varint(&r); return wire_command_order(reader_varint(&r));
+    case WIRE_POST: return 1ull << 34;
     case WIRE_SNAP_BEGIN:
     case WIRE_SNAP_CHUNK: return 1ull << 33 | reader_u32(&r);
     default: return 0;
@@ -457,9 +460,10 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
 void wire_put_reply(struct buf *rows, const struct wire_reply *r)
 {
     buf_varint(rows, r->id);
-    buf_u8(rows, r->status);
+    buf_u8(rows, r->status | (r->notices.size ? WITH_NOTICES : 0));
     buf_varint(rows, r->upto);
     buf_blob(rows, r->reply);
+    if (r->notices.size) buf_blob(rows, r->notices);
 }
 
 bool wire_get_reply(struct reader *r, struct wire_reply *reply)
@@ -468,5 +472,7 @@ bool wire_get_reply(struct reader *r, struct wire_reply *reply)
     reply->status = reader_u8(r);
     reply->upto = reader_varint(r);
     reply->reply = reader_blob(r);
+    reply->notices = reply->status & WITH_NOTICES ? reader_blob(r) : (struct bytes){0};
+    reply->status &= WITH_NOTICES - 1;
     return !r->bad && reply->status <= WIRE_LARGE;
 }

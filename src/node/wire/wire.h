@@ -42,6 +42,7 @@ enum wire_type {
     WIRE_JOB,      /* of jobs: a job_msg (node/work/job.h) */
     WIRE_PIECE,    /* of a large frame: where it belongs, bytes (node/wire/bulk.h) */
     WIRE_PROOF,    /* of the secret, if there is one, before HELLO or JOIN (proof.h) */
+    WIRE_POST,     /* rows: subscriptions and notices (front/post.c). From level 1 on */
 };
 
 #define WIRE_PIECE_HEAD                                                                            \
@@ -127,6 +128,7 @@ struct wire_reply {
     uint8_t status;
     uint64_t upto; /* position in the group's log: whoever has applied that has all that was seen */
     struct bytes reply;
+    struct bytes notices; /* of one that is DONE (redis/notice.h). From level 1 on */
 };
 
 struct wire_join { /* addresses that the newcomer listens on */

@@ -1,0 +1,96 @@
+/* Publish and subscribe. A subscription lives at its client's node, and ends with it; no group and
+ * no leader has a part in it. Every node tells every other how many of its clients listen to each
+ * topic, so a notice goes from its publisher's node straight to the nodes that have somebody for
+ * it, and only to these.
+ *
+ *   topics.c   who listens to what
+ *   post.c     between nodes, and to the subscribers
+ *   pubsub.c   the commands */
+#ifndef SYNOD_NODE_FRONT_POST_H
+#define SYNOD_NODE_FRONT_POST_H
+
+#include "node/call/request.h"
+#include "redis/notice.h"
+
+#define LISTENER_BEHIND_MAX (32u << 20) /* bytes that wait for a subscriber: then it is cut off */
+
+struct topic {
+    struct topic *same;  /* the next one with this hash */
+    struct list link;    /* post->topics[kind] */
+    struct list changed; /* post->changed, until peers are told of `here` */
+    struct list subscriptions;
+    uint64_t id;
+    uint32_t here, elsewhere; /* subscribers */
+    uint32_t *at;             /* [node], of those elsewhere */
+    uint16_t nodes;
+    uint8_t kind;
+    struct bytes name;
+};
+
+struct subscription {
+    struct list of_topic, of_listener;
+    struct topic *topic;
+    struct client *client;
+};
+
+struct listener {
+    struct map by_topic; /* its id -> the subscription */
+    struct list subscriptions[TOPIC_KINDS];
+    uint32_t count[TOPIC_KINDS];
+    bool too_slow; /* it gets nothing more, and is closed soon (client.c) */
+};
+
+struct post_peer {
+    uint64_t up_since; /* of the connection on which it was told all; 0: none */
+    uint64_t knows;    /* the last round of mine, as it says */
+    uint64_t heard;    /* the last one of its own; 0: what it listens to is not known */
+    bool owed;         /* a word on that */
+    bool lags;
+    struct buf rows; /* for it, in this turn */
+};
+
+struct post {
+    struct audience audience; /* first: it is taken for the whole */
+    struct map by_name;
+    struct list topics[TOPIC_KINDS], changed;
+    uint64_t seed, topic_id;
+    uint32_t used[TOPIC_KINDS]; /* topics that have subscribers here */
+    uint64_t round;             /* of changes here */
+    bool round_due;
+    struct list asked; /* requests that wait until all know a round (their `place`) */
+    struct post_peer peer[NODE_NODES_MAX + 1];
+    struct buf queue; /* notices for subscribers here, from queue_at on */
+    size_t queue_at;
+    bool lags;        /* much waits in it */
+    uint64_t dropped; /* notices, for want of room */
+};
+
+/* ---- topics.c ---- */
+struct topic *topic_find(const struct post *p, uint8_t kind, struct bytes name); /* NULL: none */
+/* Visits those that a notice on this channel is for. Returns roughly the ns that it took. */
+uint64_t topics_for(const struct post *p, uint8_t kind, struct bytes channel,
+                    void (*each)(void *ctx, struct topic *t), void *ctx);
+void topic_count_at(struct post *p, uint8_t kind, struct bytes name, uint16_t node, uint32_t count);
+void topic_settle(struct post *p, struct topic *t); /* it goes, if nobody needs it */
+void listener_add(struct client *c, uint8_t kind, struct bytes name);
+/* The topic stays until the end of the turn. */
+void listener_remove(struct client *c, const struct topic *t);
+struct topic *listener_first(const struct client *c, uint8_t kind); /* NULL: it has none */
+void listener_free(struct client *c);
+static inline uint32_t listener_count(const struct client *c, uint8_t kind)
+{
+    return c->listener ? c->listener->count[kind] : 0;
+}
+
+/* ---- post.c ---- */
+void post_init(struct node *n);
+void post_free(struct node *n);       /* after the clients and their requests */
+bool post_turn(struct node *n);       /* true: there is more, for another turn */
+bool post_lags(const struct node *n); /* publishers should wait */
+/* An answer that leaves once every node that is heard knows what has changed here so far. The
+ * caller writes the reply. */
+struct request *post_answer(struct client *c, const struct command *cmd);
+bool post_on_frame(struct peer *p, struct bytes payload); /* false: malformed */
+void post_peer_lost(struct peer *p);
+
+#endif

@@ -1,0 +1,30 @@
+/* Notices: what a command publishes. They gather in its view beside its effects, and like these
+ * they count only if the command is done: whoever gets its reply then hands them to the subscribers
+ * (node/front/post.c). They are in no log.
+ *
+ *   kind:1 · channel blob · message blob, one after another */
+#ifndef SYNOD_REDIS_NOTICE_H
+#define SYNOD_REDIS_NOTICE_H
+
+#include "redis/command.h"
+
+/* Three spaces of names. Notices are for the first two; patterns match those of the first. */
+enum topic_kind { TOPIC_CHANNEL, TOPIC_SHARD, TOPIC_PATTERN, TOPIC_KINDS };
+
+#define NOTICES_MAX (16u << 20) /* bytes, of one command or transaction */
+
+struct notice {
+    uint8_t kind;
+    struct bytes channel, message;
+};
+
+/* Who listens, as the node that evaluates knows it. */
+struct audience {
+    uint64_t (*count)(const struct audience *a, uint8_t kind, struct bytes channel);
+};
+
+void notice_put(struct buf *out, const struct notice *n);
+/* False: the end, or (r->bad) malformed. Borrows. */
+bool notice_next(struct reader *r, struct notice *n);
+
+#endif
