@@ -42,7 +42,7 @@ static void payload_any(struct bytes payload, struct buf *storage)
     struct reader commands = r, replies = r;
     while (reader_left(&commands) && wire_get_command(&commands, &command, storage)) continue;
     while (reader_left(&replies) && wire_get_reply(&replies, &reply)) continue;
-    (void)wire_get_heartbeat(payload, &hb);
+    (void)wire_get_heartbeat(payload, &hb, &(uint64_t){0});
     (void)wire_get_answer(payload, &answer);
     wire_get_report(&r, &report);
     while (reader_left(&r) && wire_get_state(&r, &state)) continue;

@@ -3,8 +3,15 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+#ifdef WITH_XXH_DISPATCH /* the library's, by the widest vectors that this processor has */
+uint64_t XXH3_64bits_withSeed_dispatch(const void *data, size_t size, uint64_t seed);
+#endif
+
 uint64_t hash64(struct bytes s, uint64_t seed)
 {
+#ifdef WITH_XXH_DISPATCH
+    if (s.size > 1024) return XXH3_64bits_withSeed_dispatch(s.data, s.size, seed);
+#endif
     return XXH3_64bits_withSeed(s.data, s.size, seed);
 }
 

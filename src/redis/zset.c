@@ -209,8 +209,8 @@ static bool index_put(struct collection *c, const struct zset_entry *entry, stru
 {
     struct elements *e = &c->map[1];
     uint8_t written[8];
-    struct bytes score = bytes_of(written, sizeof written);
     be64_put(written, zset_order(entry->score));
+    struct bytes score = bytes_of(written, sizeof written);
     if (f->there) return elements_replace(e, &f->place, score);
     return insert(e, &f->place, hash64(entry->member, 0), entry->member, score);
 }

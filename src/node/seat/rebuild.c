@@ -64,7 +64,7 @@ static void doubt(struct group *g, enum group_doubt how, const char *why)
 {
     struct node *n = g->node;
     rebuild_over(g);
-    g->doubt = how;
+    g->doubt = (uint8_t)how;
     g->doubt_at = g->succeeded_at = n->now;
     g->doubt_why = mem_strdup(why);
     node_log(n, "group %u: %s; the replica here is to be rebuilt from a peer", g->id, why);
