@@ -270,7 +270,7 @@ static void transfer_fill(struct transfer *t, struct shard *s, uint64_t total, s
         for (size_t i = 0; i + 8 <= size / 2; i += 8)
             memcpy(value + i, &(uint64_t){prng_u64(&r)}, 8);
         (void)snprintf(name, sizeof name, "k%010u", (unsigned)position);
-        keys_meta(&key, (uint16_t)prng_below(&r, SLOT_COUNT), bytes_str(name));
+        keys_meta(&key, (uint16_t)prng_below(&r, SLOT_COUNT), 0, bytes_str(name));
         space_put(s->space, ++position, buf_bytes(&key), bytes_of(value, size));
         space_set_applied(s->space, position);
         s->applied = position;

@@ -69,6 +69,14 @@ bool dump_file_functions(struct dump_file *f, struct bytes payload)
     return written(f);
 }
 
+void dump_file_select(struct dump_file *f, uint8_t db)
+{
+    if (db == f->db) return;
+    f->db = db;
+    buf_u8(&f->out, RDB_OP_DATABASE);
+    rdb_put_length(&f->out, db);
+}
+
 static void count(struct dump_file *f, uint8_t type)
 {
     static const uint8_t kind[] = {[RDB_STRING] = RDB_KIND_STRING,   [RDB_LIST] = RDB_KIND_LIST,

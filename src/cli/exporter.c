@@ -15,6 +15,11 @@ enum taken { TAKEN, TAKEN_NOT, TAKEN_FAILED }; /* not: it is something else; fai
 
 /* ---- asking ---- */
 
+static uint8_t db_of(const struct export_reader *r)
+{
+    return (uint8_t)__builtin_ctzll(r->dbs);
+}
+
 static void drop(struct exporter *x, struct export_reader *r, const char *why)
 {
     (void)snprintf(x->error, sizeof x->error, "%.60s: %s", r->split->address[r->holder], why);
@@ -37,15 +42,22 @@ static void begin(struct exporter *x, struct export_reader *r)
 
 static void ask(struct exporter *x, struct export_reader *r)
 {
-    char from[24];
+    char number[24];
     struct reader large = reader_of(buf_bytes(&r->large));
     struct bytes word[] = {
         BYTES("SNAPSHOT"),    BYTES("SCAN"),  bytes_str(x->snapshot), bytes_str(r->split->range),
         bytes_str(r->cursor), BYTES("COUNT"), BYTES("5000"),          BYTES("WITHDUMPS")};
     size_t words = sizeof word / sizeof *word;
-    if (r->large.size) {
-        (void)snprintf(from, sizeof from, "%lld", (long long)r->from);
-        word[1] = BYTES("PART"), word[4] = reader_blob(&large), word[5] = bytes_str(from);
+    if (!r->dbs) {
+        word[1] = BYTES("DATABASES");
+        words = 4;
+    } else if (r->selected != db_of(r)) {
+        (void)snprintf(number, sizeof number, "%u", db_of(r));
+        word[0] = BYTES("SELECT"), word[1] = bytes_str(number);
+        words = 2;
+    } else if (r->large.size) {
+        (void)snprintf(number, sizeof number, "%lld", (long long)r->from);
+        word[1] = BYTES("PART"), word[4] = reader_blob(&large), word[5] = bytes_str(number);
         words = 6;
     }
     client_append(r->client, words, word);
@@ -93,22 +105,51 @@ static enum taken take_part(struct exporter *x, struct export_reader *r,
     return TAKEN;
 }
 
+/* [database, ...]. A node that does not know the question has database 0 alone. */
+static enum taken take_databases(struct export_reader *r, const struct client_reply *reply)
+{
+    bool old = reply->type == CLIENT_ERROR && bytes_begins(reply->text, "ERR unknown subcommand");
+    uint64_t dbs = old;
+    if (!old && reply->type != CLIENT_ARRAY) return TAKEN_NOT;
+    for (size_t i = 0; !old && i < reply->count; i++) {
+        const struct client_reply *db = &reply->items[i];
+        if (db->type != CLIENT_INTEGER || (uint64_t)db->integer >= 8 * sizeof dbs) return TAKEN_NOT;
+        dbs |= 1ull << db->integer;
+    }
+    r->dbs = dbs;
+    return TAKEN;
+}
+
+static enum taken take_answer(struct exporter *x, struct export_reader *r,
+                              const struct client_reply *reply)
+{
+    const struct client_reply *two = reply->items;
+    if (!r->dbs) return take_databases(r, reply);
+    if (reply->type == CLIENT_ERROR) return TAKEN_NOT;
+    if (r->selected != db_of(r)) return r->selected = db_of(r), TAKEN;
+    if (reply->type != CLIENT_ARRAY || reply->count != 2) return TAKEN_NOT;
+    dump_file_select(&x->file, r->selected);
+    enum taken taken =
+        r->large.size ? take_part(x, r, two, two + 1) : take_scan(x, r, two, two + 1);
+    if (taken != TAKEN) return taken;
+    x->progress_ms = clock_ms();
+    if (!r->large.size && strcmp(r->cursor, "0") == 0) r->dbs &= r->dbs - 1;
+    return TAKEN;
+}
+
 /* False: the file cannot be written. */
 static bool take(struct exporter *x, struct export_reader *r, const struct client_reply *reply)
 {
     char error[160] = "it answers something else than is expected";
-    const struct client_reply *two = reply->items;
-    enum taken taken = TAKEN_NOT;
+    enum taken taken = take_answer(x, r, reply);
     r->asked = false;
     if (reply->type == CLIENT_ERROR)
         (void)snprintf(error, sizeof error, "%.*s", (int)reply->text.size,
                        (const char *)reply->text.data);
-    else if (reply->type == CLIENT_ARRAY && reply->count == 2)
-        taken = r->large.size ? take_part(x, r, two, two + 1) : take_scan(x, r, two, two + 1);
     if (taken == TAKEN_NOT) drop(x, r, error);
     if (taken != TAKEN) return taken == TAKEN_NOT;
+    if (r->dbs) return true;
     x->progress_ms = clock_ms();
-    if (r->large.size || strcmp(r->cursor, "0") != 0) return true;
     x->done++;
     begin(x, r);
     return true;
@@ -124,6 +165,7 @@ static bool turn(struct exporter *x, struct export_reader *r, uint64_t now)
     if (!r->split || (x->pen && x->pen != r)) return true;
     if (!r->client) {
         if (now < r->connect_at_ms) return true;
+        r->selected = 0;
         r->client = client_connect(r->split->address[r->holder], CONNECT_MS, error, sizeof error);
         if (!r->client) drop(x, r, error);
     }

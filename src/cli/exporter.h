@@ -20,7 +20,9 @@ struct export_split {
 struct export_reader {
     struct export_split *split; /* NULL: nothing to do */
     struct client *client;
-    unsigned holder; /* of split->address */
+    unsigned holder;  /* of split->address */
+    uint64_t dbs;     /* a bit for each that is left to read, the lowest first; 0: not known yet */
+    uint8_t selected; /* by the connection */
     char cursor[24];
     struct buf large; /* blob and LEB128: key, when it expires plus one; of what comes in parts */
     int64_t from;     /* of the first of these */

@@ -20,7 +20,9 @@ static const char usage[] =
 
 struct import {
     const char *path;
+    bool only; /* one of the dump's databases is taken, into database 0: */
     uint64_t database;
+    uint64_t databases; /* that the cluster has */
     struct dump_reader dump;
     struct importer *importer;
     struct bar bar;
@@ -78,7 +80,7 @@ static void say_result(const struct import *m)
     say_number(c->left, "existed already and were left as they are (--replace replaces them)");
     say_number(left->expired, "had expired");
     say_number(left->empty, "were empty");
-    say_number(m->elsewhere, "are of other databases and were left out (--database takes those)");
+    say_number(m->elsewhere, "are of other databases and were left out");
     say_number(left->modules, "are values of modules and were left out");
     say_number(m->times, "fields of hashes had a time to expire, which was left out: they stay");
 }
@@ -88,12 +90,15 @@ static void say_result(const struct import *m)
 static void take(struct import *m)
 {
     const struct rdb_command *c = &m->dump.command;
-    if (c->kind != RDB_KIND_FUNCTION && c->database != m->database) {
+    struct rdb_command placed = *c;
+    bool wanted = m->only ? c->database == m->database : c->database < m->databases;
+    if (m->only || c->kind == RDB_KIND_FUNCTION) placed.database = 0;
+    if (c->kind != RDB_KIND_FUNCTION && !wanted) {
         m->elsewhere += c->count == 0;
     } else if (c->count && bytes_equal(c->word[0], BYTES("HPEXPIREAT")) && !m->keeps_times) {
         m->times++;
     } else {
-        importer_take(m->importer, c);
+        importer_take(m->importer, &placed);
     }
 }
 
@@ -133,6 +138,10 @@ static int run(struct import *m)
     if (c->refused)
         return cli_fail("%llu keys were refused, the last one being %s",
                         (unsigned long long)c->refused, c->error);
+    if (m->elsewhere && !m->only)
+        return cli_fail(
+            "the dump has more databases than the cluster's %llu (synod server --databases)",
+            (unsigned long long)m->databases);
     return EXIT_DONE;
 }
 
@@ -144,11 +153,22 @@ static bool knows(struct link *l, const char *command)
     return r && r->type == CLIENT_ARRAY && r->count == 1 && r->items[0].type == CLIENT_ARRAY;
 }
 
+static uint64_t count_databases(struct link *l)
+{
+    const struct bytes word[] = {BYTES("CONFIG"), BYTES("GET"), BYTES("databases")};
+    const struct client_reply *r = link_ask(l, LINK_SILENT_MS, 3, word);
+    int64_t count;
+    bool said =
+        r && r->type == CLIENT_ARRAY && r->count == 2 && bytes_to_i64(r->items[1].text, &count);
+    return said ? (uint64_t)count : 1;
+}
+
 static int import(struct import *m, const char *address, bool replace)
 {
     struct link link;
     if (!link_open(&link, address)) return EXIT_FAILED;
     m->keeps_times = knows(&link, "hpexpireat");
+    m->databases = count_databases(&link);
     link_close(&link);
     if (!dump_reader_open(&m->dump, m->path)) return EXIT_FAILED;
     m->importer = importer_new(link.address, link.addresses, replace);
@@ -168,8 +188,8 @@ int cmd_import(int argc, char **argv)
     const struct option table[] = {
         {"at", OPTION_ADDRESS, address, .value = "HOST:PORT", .help = "a node to ask"},
         {"replace", OPTION_FLAG, &replace, .help = "keys that exist already, too"},
-        {"database", OPTION_NUMBER, &m.database, 0, 1 << 30, .value = "N",
-         .help = "which of the dump's databases (0)"},
+        {"database", OPTION_NUMBER, &m.database, 0, 1 << 30, .value = "N", .given = &m.only,
+         .help = "only this one of the dump's, into database 0 (all, each into its own)"},
         {0}};
     int words;
     int status = options_parse(&(struct options){usage, table}, argc, argv, &words, NULL);

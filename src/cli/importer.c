@@ -30,9 +30,11 @@ struct step {
 struct key {
     struct key *next; /* in the line of those that wait */
     uint8_t kind;
-    bool whole;  /* all its steps are here */
-    bool busy;   /* a step is under way, or waits to be */
-    bool exists; /* it was there: nothing is written */
+    uint64_t database;
+    bool selects; /* a SELECT went before the step that is under way */
+    bool whole;   /* all its steps are here */
+    bool busy;    /* a step is under way, or waits to be */
+    bool exists;  /* it was there: nothing is written */
     bool refused;
     struct step *first, **last;
     struct buf name;
@@ -41,6 +43,7 @@ struct key {
 struct conn {
     struct client *client; /* NULL: not connected */
     unsigned address;
+    uint64_t database;        /* behind all that was sent */
     struct key *sent[WINDOW]; /* a ring: who is owed answers */
     unsigned first, count;
     uint32_t answers; /* that came of the oldest step */
@@ -177,7 +180,7 @@ static void key_free(struct importer *i, struct key *k)
 static void key_begin(struct importer *i, const struct rdb_command *c)
 {
     struct key *k = mem_zalloc(sizeof *k);
-    *k = (struct key){.kind = c->kind, .name = buf_copy(c->key)};
+    *k = (struct key){.kind = c->kind, .database = c->database, .name = buf_copy(c->key)};
     k->last = &k->first;
     i->taking = k;
     i->keys++;
@@ -284,7 +287,7 @@ static void answer_take(struct importer *i, struct conn *c, const struct client_
 {
     struct key *k = c->sent[c->first];
     note_error(c, r);
-    if (++c->answers < k->first->replies) return;
+    if (++c->answers < k->first->replies + k->selects) return;
     c->first = (c->first + 1) % WINDOW;
     c->count--;
     c->answers = 0;
@@ -298,6 +301,7 @@ static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
 {
     client_free(c->client);
     c->client = NULL;
+    c->database = 0;
     for (; c->count; c->count--, c->first = (c->first + 1) % WINDOW)
         send_again(i, c->sent[c->first], now);
     c->answers = 0;
@@ -333,6 +337,14 @@ static struct key *next_ready(struct importer *i, uint64_t now)
     return k;
 }
 
+static void conn_select(struct conn *c, uint64_t database)
+{
+    char number[24];
+    (void)snprintf(number, sizeof number, "%llu", (unsigned long long)database);
+    client_append(c->client, 2, (struct bytes[]){BYTES("SELECT"), bytes_str(number)});
+    c->database = database;
+}
+
 /* A share of what waits, so that all connections have some. */
 static void conn_send(struct importer *i, struct conn *c, uint64_t now)
 {
@@ -341,6 +353,8 @@ static void conn_send(struct importer *i, struct conn *c, uint64_t now)
     size_t bytes = 0;
     if (c->count == 0) c->heard_ms = now;
     for (; share && c->count < WINDOW && bytes < STEP_BYTES && (k = next_ready(i, now)); share--) {
+        k->selects = k->database != c->database;
+        if (k->selects) conn_select(c, k->database);
         client_append_raw(c->client, buf_bytes(&k->first->request));
         bytes += k->first->request.size;
         c->sent[(c->first + c->count++) % WINDOW] = k;

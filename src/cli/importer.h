@@ -30,7 +30,7 @@ struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigne
                               bool replace);
 void importer_free(struct importer *i);
 
-/* Takes the next command, or a key's end (rdb/read.h). */
+/* Takes the next command, or a key's end (rdb/read.h). Its database is one that the nodes have. */
 void importer_take(struct importer *i, const struct rdb_command *c);
 /* It has enough: run it before it takes more. */
 bool importer_is_full(const struct importer *i);

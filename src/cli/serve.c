@@ -294,6 +294,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .read_mode = o->read_mode == SERVER_READ_QUORUM ? NODE_READ_QUORUM
                                                                                  : NODE_READ_LEASE,
                                  .redirect = o->redirect,
+                                 .databases = o->databases,
                                  .clients_max = limit < CLIENTS_MAX ? limit : CLIENTS_MAX,
                                  .clients_limit = limit,
                                  .engine = s->engine,

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "cli/addresses.h"
+#include "shard/keys.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -99,7 +100,8 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
     int io = SERVER_IO_AUTO, read_mode = SERVER_READ_LEASE, log_level = SERVER_LOG_INFO,
         redirect = 0, protected_mode = 1;
-    uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300, memory = 0, log_segment = 64;
+    uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300, memory = 0, log_segment = 64,
+             databases = 0;
     const char *found = NULL;
     char announce[OPTION_ADDRESS_MAX] = "";
     const struct option table[] = {
@@ -144,6 +146,8 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
              "beyond it clients are refused; a quarter caches the store (half of the machine's)"},
         {"log-segment", OPTION_NUMBER, &log_segment, 8, 1024, .value = "MIB",
          .help = "a file of the log; a command writes 3/4 of one at most (64)"},
+        {"databases", OPTION_NUMBER, &databases, 1, KEYS_DATABASES, .value = "N",
+         .help = "how many SELECT knows; the same on all nodes (16)"},
         {"io", OPTION_CHOICE, &io, .words = io_words, .value = "auto|uring|epoll",
          .help = "how to do I/O (auto)"},
         {"read-mode", OPTION_CHOICE, &read_mode, .words = read_mode_words, .value = "lease|quorum",
@@ -161,6 +165,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     if (status != EXIT_DONE) return status;
 
     o->groups = (unsigned)groups;
+    o->databases = (uint8_t)databases;
     o->capacity = (unsigned)capacity;
     o->grace_s = (unsigned)grace;
     o->memory = memory << 20;

@@ -48,7 +48,8 @@ struct server_options {
     bool protected_mode, hold_level;
     bool witness;  /* with join: votes and a log, no data */
     bool restored; /* the disks of all nodes were set back to copies: no node is refused for it */
-    bool redirect; /* answer -MOVED instead of forwarding */
+    uint8_t databases; /* 0: as many as usual */
+    bool redirect;     /* answer -MOVED instead of forwarding */
 };
 
 /* Fills *options from the command line; *text must outlive them. As options_parse: EXIT_DONE,

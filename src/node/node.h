@@ -51,6 +51,7 @@ struct node_config {
     uint32_t capacity; /* how much of the data this node takes; 0: 100, one share */
     uint32_t grace_ms; /* at founding; how long a silent node keeps its place; 0: 5 minutes */
     uint8_t read_mode; /* enum node_read_mode */
+    uint8_t databases; /* that clients may select; 0: DATABASE_COUNT */
     bool redirect;     /* answer -MOVED for keys that are led elsewhere, instead of forwarding */
     struct bytes secret; /* that nodes prove to each other; borrowed until node_free; empty: none */
     const char *password; /* of clients (requirepass); may be NULL */

@@ -93,6 +93,8 @@ enum cmd_spread {
     CMD_SPREAD_CURSOR, /* SCAN: from the group of the cursor's slot on, until COUNT keys were looked
                           at */
     CMD_SPREAD_DELETE, /* DELMATCH: page by page of a SCAN, and what each has found is deleted */
+    CMD_SPREAD_FLUSH,  /* FLUSHDB: as FLUSHALL where groups have database 0 alone, else as DELMATCH
+                        */
 };
 
 /* Visits the keys of a request; false: its arguments do not fit. */

@@ -506,7 +506,7 @@ static void index_put(struct view *v, const struct object *o, uint64_t ms, bool 
 {
     struct buf row = {0};
     if (ms == UINT64_MAX) return;
-    keys_fields(&row, o->slot, ms, o->key);
+    keys_fields(&row, o->slot, v->db, ms, o->key);
     if (there)
         view_put(v, buf_bytes(&row), (struct bytes){0});
     else
@@ -580,7 +580,7 @@ void fields_sweep(struct view *v, struct bytes key)
 
 void fields_sweep_row(struct view *v, struct bytes row)
 {
-    struct bytes key = keys_user(row, KEYS_EXPIRY_HEAD);
+    struct bytes key = keys_due_of(row).key;
     sweep(v, key, SWEEP_ROW);
     if (v->missed) return;
     view_del(v, row); /* of a key that is gone, or has another one */

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "redis/content.h"
 #include "redis/collection.h"
+#include "redis/database.h"
 #include "redis/fields.h"
 #include "redis/scan.h"
 #include "redis/types.h"
@@ -171,7 +172,9 @@ static void cmd_persist(struct view *v, const struct cmd_args *a, struct reply *
     reply_i64(out, had);
 }
 
-/* ---- COPY and RENAME ---- */
+/* ---- COPY, RENAME and MOVE ---- */
+
+#define ERR_SAME "ERR source and destination objects are the same"
 
 /* What a copy to another key writes: read first, for the view may not be written while it is
  * walked, and what is borrowed from it ends with the first write. */
@@ -226,49 +229,52 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
     return ok;
 }
 
-/* COPY source destination [DB 0] [REPLACE] -> 1 if copied */
+/* COPY source destination [DB db] [REPLACE] -> 1 if copied */
 static void cmd_copy(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object from, to;
     bool replace = false;
+    uint8_t own = v->db, db = own;
 
     for (uint32_t i = 3; i < a->count; i++) {
-        int64_t db;
         if (bytes_equal_nocase(a->v[i], "replace")) {
             replace = true;
         } else if (bytes_equal_nocase(a->v[i], "db") && i + 1 < a->count) {
-            if (!bytes_to_i64(a->v[++i], &db)) return reply_error(out, ERR_NOT_INTEGER);
-            if (db != 0) return reply_error(out, "ERR DB index is out of range");
+            if (!database_parse(a->v[++i], v->databases, &db, out)) return;
         } else {
             return reply_error(out, ERR_SYNTAX);
         }
     }
-    if (bytes_equal(a->v[1], a->v[2]))
-        return reply_error(out, "ERR source and destination objects are the same");
-    if (object_get(v, a->v[2], &to) == OBJECT_MISSED ||
+    if (db == own && bytes_equal(a->v[1], a->v[2])) return reply_error(out, ERR_SAME);
+    if (object_get_in(v, db, a->v[2], &to) == OBJECT_MISSED ||
         object_get(v, a->v[1], &from) == OBJECT_MISSED)
         return;
     if (from.type == OBJECT_NONE || (to.type != OBJECT_NONE && !replace)) return reply_i64(out, 0);
+    v->db = db;
     if (copy_contents(v, &from, &to, out)) reply_i64(out, 1);
+    v->db = own;
 }
 
-/* Gives `from`'s contents to `to`'s key. What stays in its slot keeps its records where they
- * are: only the meta record moves. */
-static bool rename_object(struct view *v, const struct object *from, const struct object *to,
-                          struct reply *out)
+/* Gives `from`'s contents to `to`'s key, which is of database `db`. What stays in its slot keeps
+ * its records where they are: only the meta record moves. */
+static bool rename_object(struct view *v, const struct object *from, uint8_t db,
+                          const struct object *to, struct reply *out)
 {
+    struct object left = *from, moved = *from;
+    uint8_t own = v->db;
+    bool done = true;
+    v->db = db;
     if (from->objid == 0 || from->slot != to->slot) {
-        if (!copy_contents(v, from, to, out)) return false;
-        object_delete(v, from);
+        done = copy_contents(v, from, to, out);
     } else {
-        struct object bare = *from, moved = *from;
-        bare.objid = 0; /* nothing below it is thrown away */
+        left.objid = 0; /* nothing below it is thrown away */
         moved.key = to->key;
         object_put_collection(v, to, &moved); /* first: what is borrowed ends with a write */
-        object_delete(v, &bare);
         fields_index(v, to->key);
     }
-    return true;
+    v->db = own;
+    if (done) object_delete(v, &left);
+    return done;
 }
 
 /* RENAME and RENAMENX key newkey. 1: renamed (or, without nx, the same name), 0: newkey exists, -1:
@@ -282,7 +288,7 @@ static int rename_key(struct view *v, const struct cmd_args *a, bool nx, struct 
     if (from.type == OBJECT_NONE) return reply_error(out, ERR_NO_KEY), -1;
     if (nx && to.type != OBJECT_NONE) return 0;
     if (bytes_equal(from.key, to.key)) return 1;
-    return rename_object(v, &from, &to, out) ? 1 : -1;
+    return rename_object(v, &from, v->db, &to, out) ? 1 : -1;
 }
 
 static void cmd_rename(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -294,6 +300,20 @@ static void cmd_renamenx(struct view *v, const struct cmd_args *a, struct reply 
 {
     int renamed = rename_key(v, a, true, out);
     if (renamed >= 0) reply_i64(out, renamed);
+}
+
+/* MOVE key db -> 1 if moved; 0: it is not here, or there already. */
+static void cmd_move(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object from, to;
+    uint8_t db;
+    if (!database_parse(a->v[2], v->databases, &db, out)) return;
+    if (db == v->db) return reply_error(out, ERR_SAME);
+    if (object_get_in(v, db, a->v[1], &to) == OBJECT_MISSED ||
+        object_get(v, a->v[1], &from) == OBJECT_MISSED)
+        return;
+    if (from.type == OBJECT_NONE || to.type != OBJECT_NONE) return reply_i64(out, 0);
+    if (rename_object(v, &from, db, &to, out)) reply_i64(out, 1);
 }
 
 /* ---- OBJECT and MEMORY ---- */
@@ -442,15 +462,21 @@ static void cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *o
     reply_i64(out, view_keys(v));
 }
 
-/* FLUSHALL, FLUSHDB [ASYNC|SYNC]: one effect for the whole group; the space is given back later
+/* FLUSHALL [ASYNC|SYNC]: one effect for the whole group; the space is given back later
  * either way. */
 static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (a->count > 2 || (a->count == 2 && !bytes_equal_nocase(a->v[1], "async") &&
-                         !bytes_equal_nocase(a->v[1], "sync")))
-        return reply_error(out, ERR_SYNTAX);
+    if (!database_flush_parse(a, out)) return;
     view_wipe(v);
     reply_ok(out);
+}
+
+/* FLUSHDB: the same where that takes nothing from another database, not even what is kept for a
+ * token. Else -> how many keys there are to delete (node/call/spread.c). */
+static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (v->db || v->mixed) return reply_i64(out, view_keys(v));
+    cmd_flush(v, a, out);
 }
 
 /* ---- rows ---- */
@@ -494,10 +520,12 @@ const struct command keys_commands[] = {
      .syntax = "key"},
     {"flushall", NULL, -1, CMD_WRITE, .spread = CMD_SPREAD_OK, .fn = cmd_flush, .group = "server",
      .since = "1.0.0", .complexity = "O(1) in each group",
-     .summary = "Deletes all keys, group by group", .syntax = "[ASYNC | SYNC]"},
-    {"flushdb", NULL, -1, CMD_WRITE, .spread = CMD_SPREAD_OK, .fn = cmd_flush, .group = "server",
-     .since = "1.0.0", .complexity = "O(1) in each group",
-     .summary = "Deletes all keys, group by group", .syntax = "[ASYNC | SYNC]"},
+     .summary = "Deletes the keys of all databases, group by group", .syntax = "[ASYNC | SYNC]"},
+    {"flushdb", NULL, -1, CMD_WRITE, .spread = CMD_SPREAD_FLUSH, .fn = cmd_flushdb,
+     .group = "server", .since = "1.0.0",
+     .complexity = "O(N) for N keys; O(1) in a group that never had another database than 0",
+     .summary = "Deletes the keys of the selected database, some at a time",
+     .syntax = "[ASYNC | SYNC]"},
     {"keys", NULL, 2, CMD_READONLY | CMD_WALK, .spread = CMD_SPREAD_CONCAT, .fn = scan_cmd_keys,
      .group = "generic", .since = "1.0.0", .complexity = "O(N) where N is the number of keys",
      .summary = "Returns the keys that match a pattern", .syntax = "pattern"},
@@ -505,6 +533,9 @@ const struct command keys_commands[] = {
      .since = "4.0.0", .complexity = "O(N) where N is the number of samples",
      .summary = "Estimates the bytes that one replica stores for a key",
      .syntax = "key [SAMPLES count]"},
+    {"move", NULL, 3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_move, .since = "1.0.0",
+     .complexity = "O(1)", .summary = "Moves a key to another database", .syntax = "key db",
+     .level = DATABASE_LEVEL},
     {"object", NULL, -2, CMD_READONLY | CMD_CONTAINER, .group = "generic", .since = "2.2.3",
      .complexity = "Depends on subcommand", .summary = "Tells how a key is stored", .syntax = ""},
     {"encoding", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_encoding, .group = "generic",

@@ -1,6 +1,8 @@
 #include "redis/multi.h"
+#include "redis/database.h"
 #include "redis/object.h"
 #include "redis/resp.h"
+#include "shard/keys.h"
 #include "shard/watch.h"
 
 #define ERR_BAD_ITEM "ERR not a transaction as nodes send them to each other"
@@ -32,6 +34,7 @@ struct watched {
     uint32_t group;
     uint64_t leadership, version;
     bool existed;
+    uint8_t db;
     struct bytes key;
 };
 
@@ -40,7 +43,7 @@ static void watched_put(struct buf *out, const struct watched *w)
     buf_u32(out, w->group);
     buf_u64(out, w->leadership);
     buf_u64(out, w->version);
-    buf_u8(out, w->existed);
+    buf_u8(out, (uint8_t)(w->db << 1 | w->existed));
     buf_blob(out, w->key);
 }
 
@@ -51,9 +54,11 @@ static int watched_next(struct reader *r, struct watched *w)
     w->group = reader_u32(r);
     w->leadership = reader_u64(r);
     w->version = reader_u64(r);
-    w->existed = reader_u8(r) != 0;
+    uint8_t both = reader_u8(r);
+    w->db = both >> 1;
+    w->existed = both & 1;
     w->key = reader_blob(r);
-    return r->bad ? -1 : 1;
+    return r->bad || w->db >= KEYS_DATABASES ? -1 : 1;
 }
 
 bool multi_watched_keys(struct bytes watches, void (*each)(void *ctx, struct bytes key), void *ctx)
@@ -121,12 +126,18 @@ bool multi_unchanged(struct view *v, struct bytes watches)
     int more;
     while ((more = watched_next(&r, &w)) == 1) {
         bool same = v->watch && w.group == v->group && w.leadership == v->leadership &&
-                    watch_version(v->watch, w.key) == w.version;
-        if (!same || object_get(v, w.key, &o) == OBJECT_MISSED ||
+                    watch_version(v->watch, w.db, w.key) == w.version;
+        if (!same || object_get_in(v, w.db, w.key, &o) == OBJECT_MISSED ||
             (o.type != OBJECT_NONE) != w.existed)
             return false;
     }
     return more == 0;
+}
+
+/* That there is such a database was for the client's node to say. */
+static void run_select(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (database_parse(a->v[1], KEYS_DATABASES, &v->db, out)) reply_ok(out);
 }
 
 static void run_items(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -141,10 +152,10 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
         }
         const struct command *c =
             multi_get_command(a->v[i], &inner, &storage) ? command_find(&inner, NULL) : NULL;
-        if (!c || !multi_takes(c))
+        if (!c || !(multi_takes(c) || c->kind == CMD_IS_SELECT))
             reply_error(out, ERR_BAD_ITEM);
         else if (command_check_arity(c, &inner, out))
-            c->fn(v, &inner, out);
+            c->fn ? c->fn(v, &inner, out) : run_select(v, &inner, out);
     }
     buf_deinit(&storage);
 }
@@ -166,12 +177,13 @@ void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
     for (uint32_t i = 2; i < a->count; i++) {
         if (object_get(v, a->v[i], &o) == OBJECT_MISSED) break;
         buf_clear(&one);
-        watched_put(&one,
-                    &(struct watched){.group = v->group,
-                                      .leadership = v->leadership,
-                                      .version = v->watch ? watch_begin(v->watch, a->v[i]) : 0,
-                                      .existed = o.type != OBJECT_NONE,
-                                      .key = a->v[i]});
+        watched_put(
+            &one, &(struct watched){.group = v->group,
+                                    .leadership = v->leadership,
+                                    .version = v->watch ? watch_begin(v->watch, v->db, a->v[i]) : 0,
+                                    .existed = o.type != OBJECT_NONE,
+                                    .db = v->db,
+                                    .key = a->v[i]});
         reply_bulk(out, buf_bytes(&one));
     }
     buf_deinit(&one);

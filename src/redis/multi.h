@@ -3,9 +3,10 @@
  * becomes one entry of the log.
  *
  *   SYNOD EXEC watches item...
- *   watches: per watched key: group:4, leadership:8, version:8, existed:1, key (blob)
+ *   watches: per watched key: group:4, leadership:8, version:8, (2 * db + existed):1, key (blob)
  *   item: 'c', count (LEB128), arguments (blobs): a command; or 'r', bytes: a reply that is known
  *
+ * A SELECT among the commands holds for those behind it.
  * (synod|exec-free is the same for what needs no room on a full disk, synod|exec-read for what only
  * reads.) SYNOD WATCH key... answers an array of bulk strings: per key its watch, as above. */
 #ifndef SYNOD_REDIS_MULTI_H

@@ -85,7 +85,7 @@ static bool decode_value(struct bytes value, struct object *o)
 
 bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object *o)
 {
-    if (meta_key.size < KEYS_META_HEAD || meta_key.data[2] != KEYS_META) return false;
+    if (!keys_is_meta(meta_key)) return false;
     o->slot = be16_get(meta_key.data);
     o->key = keys_user(meta_key, KEYS_META_HEAD);
     return o->slot < SLOT_COUNT && decode_value(meta_value, o);
@@ -131,7 +131,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
 
     *o = (struct object){.slot = slot_of(key), .key = key, .expire_ms = -1};
     struct buf *meta = scratch_init(&s, size);
-    keys_meta(meta, o->slot, key);
+    keys_meta(meta, o->slot, v->db, key);
     enum view_result r = view_get(v, buf_bytes(meta), &value);
     scratch_deinit(&s, size);
 
@@ -149,6 +149,15 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     if (!v->locks || !locks_bar(v->locks, key, LOCK_EXCLUSIVE)) object_delete(v, o);
     *o = (struct object){.slot = o->slot, .key = key, .expire_ms = -1};
     return OBJECT_OK;
+}
+
+enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o)
+{
+    uint8_t own = v->db;
+    v->db = db;
+    enum object_result result = object_get(v, key, o);
+    v->db = own;
+    return result;
 }
 
 enum object_result object_get_typed(struct view *v, struct bytes key, uint8_t type,
@@ -173,16 +182,16 @@ const char *object_type_name(uint8_t type)
 static void index_expiry(struct view *v, const struct object *o, int64_t from_ms, int64_t to_ms)
 {
     struct scratch s;
-    size_t size = KEYS_EXPIRY_HEAD + o->key.size;
+    size_t size = KEYS_DB_DUE_HEAD + o->key.size;
 
     if (from_ms == to_ms) return;
     struct buf *record = scratch_init(&s, size);
     if (from_ms >= 0) {
-        keys_expiry(record, o->slot, (uint64_t)from_ms, o->key);
+        keys_expiry(record, o->slot, v->db, (uint64_t)from_ms, o->key);
         view_del(v, buf_bytes(record));
     }
     if (to_ms >= 0) {
-        keys_expiry(record, o->slot, (uint64_t)to_ms, o->key);
+        keys_expiry(record, o->slot, v->db, (uint64_t)to_ms, o->key);
         view_put(v, buf_bytes(record), (struct bytes){0});
     }
     scratch_deinit(&s, size);
@@ -209,7 +218,7 @@ static void put_meta(struct view *v, const struct object *o)
     ASSERT((o->type == OBJECT_STRING && !o->objid) ||
            (o->count > 0 && (o->objid == 0 || o->maps) == (o->string.size > 0)));
     ASSERT(o->expire_ms >= -1);
-    keys_meta(key, o->slot, o->key);
+    keys_meta(key, o->slot, v->db, o->key);
     encode_value(value, o);
     view_put(v, buf_bytes(key), buf_bytes(value));
     scratch_deinit(&t, value_size);
@@ -267,7 +276,7 @@ void object_delete(struct view *v, const struct object *o)
 
     if (o->type == OBJECT_NONE) return;
     struct buf *meta = scratch_init(&s, size);
-    keys_meta(meta, o->slot, o->key);
+    keys_meta(meta, o->slot, v->db, o->key);
     view_del(v, buf_bytes(meta));
     scratch_deinit(&s, size);
     index_expiry(v, o, o->expire_ms, -1);

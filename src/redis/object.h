@@ -43,6 +43,8 @@ enum object_result { OBJECT_OK, OBJECT_MISSED };
 
 /* Looks the key up. OBJECT_MISSED: return at once. */
 enum object_result object_get(struct view *v, struct bytes key, struct object *o);
+/* The same in another database than the view's. */
+enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o);
 /* The same, with the type checked: if the key exists with another type, writes WRONGTYPE to `out`
  * and returns OBJECT_MISSED (just return). OBJECT_NONE passes. */
 enum object_result object_get_typed(struct view *v, struct bytes key, uint8_t type,

@@ -140,6 +140,7 @@ static void kept_put(struct view *v, struct bytes row, const struct kept *k)
     index_key(row, k->expire_ms, &index);
     view_put(v, row, buf_bytes(&value));
     view_put(v, buf_bytes(&index), (struct bytes){0});
+    if (v->db) view_count(v, be16_get(row.data), 0); /* FLUSHDB in database 0 leaves it alone */
     buf_deinit(&value), buf_deinit(&index);
 }
 
@@ -184,7 +185,7 @@ static void once(struct view *v, const struct cmd_args *a, struct reply *out, bo
         buf_deinit(&row);
         return;
     }
-    uint64_t print = fingerprint(c, &request);
+    uint64_t print = fingerprint(c, &request) + v->db;
     bool blind = !v->locks && MUTANT(MUTANT_ONCE_UNREAD);
     enum view_result found = blind ? VIEW_ABSENT : kept_get(v, buf_bytes(&row), &kept);
     if (found == VIEW_FOUND)
@@ -204,8 +205,8 @@ void once_nil(struct view *v, const struct cmd_args *a, struct reply *out)
     once(v, a, out, true);
 }
 
-/* Of all COMMITs the same: a client that asks again may meanwhile have read, and written, other
- * things. */
+/* Of all COMMITs in a database the same: a client that asks again may meanwhile have read, and
+ * written, other things. */
 #define PRINT_COMMIT 0x434f4d4d4954ull
 
 enum view_result once_commit(struct view *v, struct bytes row, struct reply *out)
@@ -213,14 +214,14 @@ enum view_result once_commit(struct view *v, struct bytes row, struct reply *out
     struct kept kept;
     size_t before = out->out->size;
     enum view_result found = kept_get(v, row, &kept);
-    if (found == VIEW_FOUND && kept.fingerprint != PRINT_COMMIT)
+    if (found == VIEW_FOUND && kept.fingerprint != PRINT_COMMIT + v->db)
         reply_error(out, ERR_OTHER);
     else if (found != VIEW_MISS)
         reply_ok(out);
     if (found == VIEW_ABSENT && !MUTANT(MUTANT_ONCE_UNKEPT)) {
         struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
         uint64_t expire_ms = (uint64_t)(v->now_ms + ONCE_KEEP_MS);
-        kept_put(v, row, &(struct kept){expire_ms, PRINT_COMMIT, out->version, reply});
+        kept_put(v, row, &(struct kept){expire_ms, PRINT_COMMIT + v->db, out->version, reply});
     }
     return found;
 }
@@ -229,10 +230,12 @@ bool once_did(const struct view *v)
 {
     struct reader r = reader_of(buf_bytes(&v->effects));
     struct effect e;
-    while (effects_next(&r, &e) == 1)
+    while (effects_next(&r, &e) == 1) {
+        if (e.op == EFFECT_COUNT && !e.delta) continue;
         if (e.op > EFFECT_TRASH || e.key.size < 3 ||
             (e.key.data[2] != KEYS_ONCE && e.key.data[2] != KEYS_ONCE_EXPIRY))
             return true;
+    }
     return false;
 }
 

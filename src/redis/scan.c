@@ -7,6 +7,7 @@
 #define HASH48_MASK (((uint64_t)1 << 48) - 1)
 #define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that no place has */
 #define HASH_MASK   (((uint64_t)1 << SCAN_HASH_BITS) - 1)
+#define SEEK_NS     5000
 #define PLACES_END  ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
 
 _Static_assert(PLACES_END == (uint64_t)1 << SCAN_CURSOR_BITS, "a cursor is a place");
@@ -76,21 +77,22 @@ struct walk {
     const struct view *view;
     scan_each *each;
     void *ctx;
-    uint64_t jump; /* where the range met something else than a key: the start of the next slot */
+    uint64_t jump; /* where the range met something else than a key: the start of a slot */
     bool stopped;
 };
 
-/* In a slot, meta records come first; the first other record means that no key of this slot
- * follows, so the walk jumps. */
+/* In a slot the meta records of a database lie together. From any other record the walk jumps to
+ * them: to those of this slot, or if they are behind it, of the next. */
 static bool walk_record(void *ctx, struct bytes key, struct bytes value)
 {
     struct walk *w = ctx;
     struct object o;
     ASSERT(key.size >= 3);
     uint16_t slot = be16_get(key.data);
+    uint8_t kind = keys_meta_kind(w->view->db);
 
-    if (key.data[2] != KEYS_META) {
-        w->jump = scan_slot_place((uint16_t)(slot + 1));
+    if (key.data[2] != kind) {
+        w->jump = scan_slot_place((uint16_t)(slot + (key.data[2] > kind)));
         return false;
     }
     ASSERT(key.size >= KEYS_META_HEAD);
@@ -106,18 +108,49 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
     struct walk w = {.view = v, .each = each, .ctx = ctx};
     struct buf lo = {0}, hi = {0};
     ASSERT(slot_end <= SLOT_COUNT);
+    if (v->mixed && !view_keys(v)) return !v->missed; /* it would pass all others' slots in vain */
 
     keys_slot(&hi, slot_end);
     while (from < scan_slot_place(slot_end)) {
-        keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), (from & HASH_MASK) << HASH_REST);
+        keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), v->db,
+                       (from & HASH_MASK) << HASH_REST);
         enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, &w);
         if (r != VIEW_FOUND || w.stopped) break;
         ASSERT(w.jump > from);
+        if (v->mixed) (void)view_work(v, SEEK_NS); /* there may be thousands between two keys */
         from = w.jump;
     }
     buf_deinit(&lo);
     buf_deinit(&hi);
     return !v->missed;
+}
+
+struct row_head {
+    uint16_t slot;
+    uint8_t kind;
+};
+
+static bool take_head(void *ctx, struct bytes key, struct bytes value)
+{
+    (void)value;
+    *(struct row_head *)ctx = (struct row_head){be16_get(key.data), key.data[2]};
+    return false;
+}
+
+uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end)
+{
+    struct buf lo = {0}, hi = {0};
+    struct row_head row;
+    uint64_t dbs = 0;
+    keys_slot(&lo, slot);
+    keys_slot(&hi, slot_end);
+    while (view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, take_head, &row) == VIEW_FOUND) {
+        uint8_t db = row.kind > KEYS_DB_META ? row.kind - KEYS_DB_META : 0;
+        if (row.kind == keys_meta_kind(db)) dbs |= 1ull << db;
+        keys_kind(&lo, row.slot, keys_meta_kind(row.kind < KEYS_META ? 0 : db + 1));
+    }
+    buf_deinit(&lo), buf_deinit(&hi);
+    return dbs;
 }
 
 /* The node sends these commands by slot; where the slot is not this group's (it moved meanwhile),

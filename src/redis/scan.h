@@ -61,8 +61,12 @@ typedef bool scan_each(void *ctx, uint64_t place, const struct object *o);
 
 /* Visits the keys from place `from` up to the end of slot `slot_end` - 1, in order, until `each`
  * returns false. False: the view missed. `each` may not write to the view. Work: the keys visited,
- * and one seek for each slot that holds collections or expiries. */
+ * and one seek for each slot that holds collections, expiries or keys of other databases. */
 bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx);
+
+/* The databases that have keys in these slots, a bit for each; of no use if the view missed. Work:
+ * a seek or two for each slot and database with keys. */
+uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end);
 
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out);

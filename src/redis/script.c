@@ -65,7 +65,9 @@ static void run(struct view *v, const struct cmd_args *a, struct script_call *ca
     (void)bytes_to_i64(a->v[2], &keys);
     call->keys = (struct cmd_args){a->v + 3, (uint32_t)keys};
     call->args = (struct cmd_args){a->v + 3 + keys, a->count - 3 - (uint32_t)keys};
+    uint8_t db = v->db;
     v->scripts->run(v->scripts, v, call, out);
+    v->db = db; /* its SELECT is its own */
 }
 
 static void eval(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -175,7 +175,7 @@ static struct bytes bind_value(struct binding *b, struct bytes key, struct bytes
                                struct buf *scratch)
 {
     struct object o;
-    if (key.size < 3 || key.data[2] != KEYS_META || !object_decode(key, value, &o)) return value;
+    if (!object_decode(key, value, &o)) return value;
     if (o.objid < TXN_OBJIDS) return value;
     buf_clear(scratch);
     object_encode(scratch, &o, bind(b, o.objid));
@@ -193,6 +193,7 @@ static void take_effect(struct binding *b, const struct effect *e, struct buf *s
     case EFFECT_DEL: view_del(b->v, bind_key(b, e->key, &scratch[0])); break;
     case EFFECT_TRASH: view_trash(b->v, bind_key(b, e->key, &scratch[0])); break;
     case EFFECT_COUNT:
+        b->v->db = e->db;
         if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
             view_count(b->v, e->slot, e->delta);
         break;
@@ -240,7 +241,7 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode == LOCK_RECORD)
         buf_append_bytes(&meta, key);
     else
-        keys_meta(&meta, slot_of(key), key);
+        keys_meta(&meta, slot_of(key), r->v->db, key);
     if (!r->failed)
         r->failed =
             !rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false, TXN_ROWS, r->out);

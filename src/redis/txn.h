@@ -22,8 +22,9 @@
  *   STATE txn                              a state (below), or nil: nothing is known of it here
  *
  * txn: who:8 seq:8; numbers little-endian. lo, hi, reverse: a range to read (lo empty: none; hi
- * empty: for each item the key's meta row). An answer -TXNLOST says that the leader does not have
- * the owner with this token (any more): it was wounded, or the leader is another one.
+ * empty: for each item the key's meta row, in the database of the request). An answer -TXNLOST says
+ * that the leader does not have the owner with this token (any more): it was wounded, or the leader
+ * is another one.
  *
  * Record: state:1 ('P', 'D'), start:8, anchor:4, count (LEB128), count times group:4 (who is
  * prepared, the anchor among them), and of a P items (blob; shard/locks.h), effects (blob). */
@@ -72,7 +73,8 @@ static inline uint64_t txn_start(const struct cmd_args *lock)
     struct reader r = reader_of(lock->v[3]);
     return reader_u64(&r);
 }
-/* Does what a transaction has prepared. False: the view missed. */
+/* Does what a transaction has prepared. Unless all is of database 0 that begins with a count for
+ * each database that it writes to; the view is left in one of these. False: the view missed. */
 bool txn_take_effects(struct view *v, struct bytes effects);
 
 /* Is it one of the commands above? */

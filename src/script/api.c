@@ -1,6 +1,7 @@
 /* The table `redis`. */
 #include "base/mem.h"
 #include "script/internal.h"
+#include "redis/database.h"
 #include "redis/gate.h"
 
 #include <stdio.h>
@@ -89,8 +90,7 @@ static void answer_local(struct script_engine *e, const struct command *c, const
         reply_bulk_i64(out, ms % 1000 * 1000);
         break;
     case CMD_IS_SELECT:
-        bytes_equal(a->v[1], BYTES("0")) ? reply_ok(out)
-                                         : reply_error(out, "ERR DB index is out of range");
+        if (database_parse(a->v[1], e->view->databases, &e->view->db, out)) reply_ok(out);
         break;
     default: a->count == 1 ? reply_simple(out, "PONG") : reply_bulk(out, a->v[a->count - 1]);
     }

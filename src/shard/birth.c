@@ -4,9 +4,10 @@
  *   unless DEAD: slot_lo:2, slot_hi:2, applied:8, last_valid 8 + 8, now_ms:8, sealed:8,
  *     objid_base:8, installed:8, trail 8 + 8, recovered_ms:8 (these not in version 2), config_id 8
  * + 8, config blob, then for each slot with keys slot:2, varint count
+ *     of database 0, and of each other one slot:2 with bit 15 set, db:1, varint count
  *
  * Valid: the state is known, the replica not 0, slot_lo < slot_hi <= 16384, counts name rising
- * slots of the range, and nothing follows. */
+ * databases and in each rising slots of the range, and nothing follows. */
 #include "shard/birth.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -19,6 +20,7 @@
 #include <stdlib.h>
 
 #define RECORD_VERSION 3
+#define COUNT_HAS_DB   0x8000
 
 /* ---- bytes ---- */
 
@@ -58,30 +60,33 @@ void birth_encode(const struct shard_record *r, struct buf *out)
     buf_blob(out, r->config);
 }
 
-void birth_encode_count(struct buf *out, uint16_t slot, uint64_t count)
+void birth_encode_count(struct buf *out, struct birth_count c)
 {
-    buf_u16(out, slot);
-    buf_varint(out, count);
+    buf_u16(out, c.db ? c.slot | COUNT_HAS_DB : c.slot);
+    if (c.db) buf_u8(out, c.db);
+    buf_varint(out, c.keys);
 }
 
-int birth_next_count(const struct shard_record *r, struct reader *counts, uint16_t *slot,
-                     uint64_t *count)
+int birth_next_count(const struct shard_record *r, struct reader *counts, struct birth_count *c)
 {
     if (reader_left(counts) == 0) return counts->bad ? -1 : 0;
-    *slot = reader_u16(counts);
-    *count = reader_varint(counts);
-    bool good = !counts->bad && *slot >= r->slot_lo && *slot < r->slot_hi && *count <= INT64_MAX;
+    uint16_t slot = reader_u16(counts);
+    c->slot = slot % COUNT_HAS_DB;
+    c->db = slot & COUNT_HAS_DB ? reader_u8(counts) : 0;
+    c->keys = reader_varint(counts);
+    bool good = !counts->bad && c->slot >= r->slot_lo && c->slot < r->slot_hi &&
+                c->db < KEYS_DATABASES && c->keys <= INT64_MAX;
     return good ? 1 : -1;
 }
 
 static bool counts_sound(const struct shard_record *r, struct reader counts)
 {
-    uint16_t slot;
-    uint64_t count;
+    struct birth_count c;
     int more, last = -1;
-    while ((more = birth_next_count(r, &counts, &slot, &count)) == 1) {
-        if (slot <= last) return false;
-        last = slot;
+    while ((more = birth_next_count(r, &counts, &c)) == 1) {
+        int place = c.db * SLOT_COUNT + c.slot;
+        if (place <= last) return false;
+        last = place;
     }
     return more == 0;
 }

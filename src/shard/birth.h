@@ -85,16 +85,21 @@ void shard_write_abandon(struct shard_write *w);
 
 /* ---- for the other files of the shard ---- */
 
+struct birth_count {
+    uint16_t slot;
+    uint8_t db;
+    uint64_t keys;
+};
+
 /* Appends the record's value, but for the counts per slot. */
 void birth_encode(const struct shard_record *r, struct buf *out);
-void birth_encode_count(struct buf *out, uint16_t slot, uint64_t count);
+void birth_encode_count(struct buf *out, struct birth_count c);
 /* Reads a record's value; *counts: the pairs for birth_next_count, which are sound. False: damaged.
  * The configuration is borrowed from `value`. */
 bool birth_decode(uint32_t group, struct bytes value, struct shard_record *r,
                   struct reader *counts);
 /* 1: the next slot with keys; 0: the end; -1: damaged. */
-int birth_next_count(const struct shard_record *r, struct reader *counts, uint16_t *slot,
-                     uint64_t *count);
+int birth_next_count(const struct shard_record *r, struct reader *counts, struct birth_count *c);
 /* Whether these records may be written: 0, -EEXIST, -ESTALE, or what reading failed with.
  * Blocking. */
 int births_check(struct engine *e, const struct shard_record *records, uint32_t count);

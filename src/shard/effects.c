@@ -1,5 +1,6 @@
 #include "shard/effects.h"
 #include "ring/slot.h"
+#include "shard/keys.h"
 
 void effects_put(struct buf *out, struct bytes key, struct bytes value)
 {
@@ -25,9 +26,10 @@ void effects_wipe(struct buf *out)
     buf_u8(out, EFFECT_WIPE);
 }
 
-void effects_count(struct buf *out, uint16_t slot, int64_t delta)
+void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta)
 {
-    buf_u8(out, EFFECT_COUNT);
+    buf_u8(out, db ? EFFECT_COUNT_IN : EFFECT_COUNT);
+    if (db) buf_u8(out, db);
     buf_u16(out, slot);
     buf_varint(out, (uint64_t)delta << 1 ^ (uint64_t)(delta >> 63));
 }
@@ -74,11 +76,14 @@ int effects_next(struct reader *r, struct effect *e)
     case EFFECT_DEL:
     case EFFECT_TRASH: e->key = reader_blob(r); break;
     case EFFECT_WIPE: break;
+    case EFFECT_COUNT_IN:
     case EFFECT_COUNT: {
+        if (e->op == EFFECT_COUNT_IN) e->db = reader_u8(r);
+        e->op = EFFECT_COUNT;
         e->slot = reader_u16(r);
         uint64_t z = reader_varint(r);
         e->delta = (int64_t)(z >> 1) ^ -(int64_t)(z & 1);
-        if (e->slot >= SLOT_COUNT) return -1;
+        if (e->slot >= SLOT_COUNT || e->db >= KEYS_DATABASES) return -1;
         break;
     }
     case EFFECT_SPLIT:

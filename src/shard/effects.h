@@ -3,7 +3,8 @@
  *
  *   op:1 then  PUT: key blob, value blob · DEL: key blob · TRASH: prefix blob · WIPE: nothing ·
  *              COUNT: slot:2, zigzag varint · SPLIT: group:4, at:2, config blob ·
- *              SEAL: on:1 · MERGE: group:4, sealed:8 · SNAP: cut:8, ttl_ms:8
+ *              SEAL: on:1 · MERGE: group:4, sealed:8 · SNAP: cut:8, ttl_ms:8 ·
+ *              COUNT_IN: db:1, then as COUNT, which is of database 0
  *
  * (blob: LEB128 length, bytes.) Counts travel as differences, never as sums. SPLIT, SEAL and MERGE
  * are alone in their entries. A SPLIT names the new group's configuration, for replicas may know a
@@ -23,11 +24,13 @@ enum effect_op {
     EFFECT_SPLIT,
     EFFECT_SEAL,
     EFFECT_MERGE,
-    EFFECT_SNAP
+    EFFECT_SNAP,
+    EFFECT_COUNT_IN /* is read as a COUNT */
 };
 
 struct effect {
     uint8_t op;
+    uint8_t db;    /* COUNT */
     uint16_t slot; /* SPLIT: where the new group begins */
     uint32_t group;
     uint64_t sealed; /* MERGE: where the other group was sealed; SEAL: 1, or 0 to open it again */
@@ -41,7 +44,7 @@ void effects_put(struct buf *out, struct bytes key, struct bytes value);
 void effects_del(struct buf *out, struct bytes key);
 void effects_trash(struct buf *out, struct bytes prefix);
 void effects_wipe(struct buf *out);
-void effects_count(struct buf *out, uint16_t slot, int64_t delta);
+void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);
 void effects_seal(struct buf *out, bool on);
 void effects_merge(struct buf *out, uint32_t group, uint64_t sealed);

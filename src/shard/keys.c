@@ -25,15 +25,15 @@ uint64_t keys_h48(struct bytes key)
     return hash64(key, 0) >> 16;
 }
 
-void keys_meta_from(struct buf *out, uint16_t slot, uint64_t h48)
+void keys_meta_from(struct buf *out, uint16_t slot, uint8_t db, uint64_t h48)
 {
-    keys_kind(out, slot, KEYS_META);
+    keys_kind(out, slot, keys_meta_kind(db));
     put_be(out, h48, 6);
 }
 
-void keys_meta(struct buf *out, uint16_t slot, struct bytes key)
+void keys_meta(struct buf *out, uint16_t slot, uint8_t db, struct bytes key)
 {
-    keys_meta_from(out, slot, keys_h48(key));
+    keys_meta_from(out, slot, db, keys_h48(key));
     buf_append_bytes(out, key);
 }
 
@@ -44,11 +44,24 @@ void keys_sub(struct buf *out, uint16_t slot, uint64_t objid, struct bytes membe
     buf_append_bytes(out, member);
 }
 
-void keys_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes key)
+static void put_due(struct buf *out, uint16_t slot, uint64_t ms, struct keys_due due)
 {
-    keys_kind(out, slot, KEYS_EXPIRY);
+    keys_kind(out, slot, due.db ? KEYS_DB_DUE : due.kind);
     put_be(out, ms, 8);
-    buf_append_bytes(out, key);
+    if (due.db) buf_u8(out, due.kind), buf_u8(out, due.db);
+    buf_append_bytes(out, due.key);
+}
+
+struct keys_due keys_due_of(struct bytes row)
+{
+    struct bytes rest = keys_user(row, KEYS_EXPIRY_HEAD);
+    if (row.data[2] != KEYS_DB_DUE) return (struct keys_due){row.data[2], 0, rest};
+    return (struct keys_due){rest.data[0], rest.data[1], keys_user(row, KEYS_DB_DUE_HEAD)};
+}
+
+void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key)
+{
+    put_due(out, slot, ms, (struct keys_due){KEYS_EXPIRY, db, key});
 }
 
 void keys_once(struct buf *out, uint16_t slot, struct bytes token)
@@ -71,11 +84,9 @@ void keys_ahead(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid)
     put_be(out, objid, 8);
 }
 
-void keys_fields(struct buf *out, uint16_t slot, uint64_t ms, struct bytes key)
+void keys_fields(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key)
 {
-    keys_kind(out, slot, KEYS_FIELDS);
-    put_be(out, ms, 8);
-    buf_append_bytes(out, key);
+    put_due(out, slot, ms, (struct keys_due){KEYS_FIELDS, db, key});
 }
 
 void keys_system(struct buf *out, struct bytes suffix)

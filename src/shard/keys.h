@@ -16,9 +16,11 @@
  *                                   (redis/content.h)
  *   slot:2 '{' ms:8 key             the same for fields of a hash (redis/fields.h); it may be there
  *                                   though the hash is not any more
+ *   slot:2 '|' ms:8 kind:1 db:1 key an 'x' or a '{' of a database other than 0
+ *   slot:2 0x80+db h48:6 key        meta in such a database
  *   0xffff 'a' group:4              a replica's applied record (shard/birth.h)
  *
- * Meta comes before whatever else many slots have: SCAN relies on it. Numbers are big-endian. h48:
+ * Elements need no database: an object's id is that of no other. Numbers are big-endian. h48:
  * the upper 48 bits of hash64(key, 0): SCAN goes in hash order, which makes its cursor stateless.
  * objid: (the group's objid_base + the position of the creating entry)
  * << 16 | a count within it; unique in the slot for ever. */
@@ -38,25 +40,30 @@
 #define KEYS_ONCE_EXPIRY 'y' /* the next ones: they are swept together */
 #define KEYS_AHEAD       'z'
 #define KEYS_FIELDS      '{'
+#define KEYS_DB_DUE      '|'
+#define KEYS_DB_META     0x80
 #define KEYS_APPLIED     'a'
 #define KEYS_RECORDS     0xffff /* in place of a slot: behind them all */
+
+#define KEYS_DATABASES 64 /* at most: a set of them is one word */
 
 #define KEYS_SYSTEM_HEAD 3
 #define KEYS_META_HEAD   9  /* bytes before the user's key in a meta key */
 #define KEYS_SUB_HEAD    11 /* bytes before the member in a sub key, and the size of a sub prefix */
-#define KEYS_EXPIRY_HEAD 11 /* of all four kinds */
+#define KEYS_EXPIRY_HEAD 11 /* of all five kinds */
+#define KEYS_DB_DUE_HEAD 13
 #define KEYS_TXN_HEAD    3
 #define KEYS_ONCE_HEAD   3
 
 /* Each clears `out` and writes one key. */
-void keys_meta(struct buf *out, uint16_t slot, struct bytes key);
+void keys_meta(struct buf *out, uint16_t slot, uint8_t db, struct bytes key);
 void keys_sub(struct buf *out, uint16_t slot, uint64_t objid,
               struct bytes member); /* member empty: the prefix of the object */
-void keys_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes key);
+void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
 void keys_once(struct buf *out, uint16_t slot, struct bytes token);
 void keys_once_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes token);
 void keys_ahead(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid);
-void keys_fields(struct buf *out, uint16_t slot, uint64_t ms, struct bytes key);
+void keys_fields(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
 void keys_system(struct buf *out, struct bytes suffix);
 void keys_txn(struct buf *out, uint16_t slot, uint64_t who, uint64_t seq);
 void keys_applied(struct buf *out, uint32_t group);
@@ -67,8 +74,25 @@ void keys_slot(struct buf *out, uint16_t slot);
 void keys_kind(struct buf *out, uint16_t slot, uint8_t kind);
 uint64_t keys_h48(struct bytes key);
 /* First possible meta key of `slot` with hash >= h48. */
-void keys_meta_from(struct buf *out, uint16_t slot, uint64_t h48);
+void keys_meta_from(struct buf *out, uint16_t slot, uint8_t db, uint64_t h48);
 
+/* What a row that says when is about. */
+struct keys_due {
+    uint8_t kind, db; /* KEYS_EXPIRY to KEYS_FIELDS */
+    struct bytes key;
+};
+struct keys_due keys_due_of(struct bytes row);
+
+static inline uint8_t keys_meta_kind(uint8_t db)
+{
+    return db ? KEYS_DB_META | db : KEYS_META;
+}
+/* Of any database. */
+static inline bool keys_is_meta(struct bytes engine_key)
+{
+    return engine_key.size >= KEYS_META_HEAD &&
+           (engine_key.data[2] == KEYS_META || engine_key.data[2] > KEYS_DB_META);
+}
 static inline bool keys_is_system(struct bytes engine_key)
 {
     return engine_key.size >= KEYS_SYSTEM_HEAD && be16_get(engine_key.data) == 0 &&

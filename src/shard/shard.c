@@ -40,11 +40,12 @@ static struct shard_owner *owner_of(struct shard *s)
 
 /* ---- the record ---- */
 
-static void record_encode_counts(const struct shard *s, uint16_t lo, uint16_t hi, struct buf *out)
+/* Counts are sound (birth_decode). */
+static void counts_take(struct shard *s, const struct shard_record *r, struct reader counts)
 {
-    for (uint16_t slot = lo; slot < hi; slot++) {
-        int64_t count = s->slot_keys[slot - s->slot_lo];
-        if (count > 0) birth_encode_count(out, slot, (uint64_t)count);
+    for (struct birth_count c; birth_next_count(r, &counts, &c) == 1;) {
+        tally_add(&s->tally, c.db, c.slot, (int64_t)c.keys, false);
+        s->keys += (int64_t)c.keys;
     }
 }
 
@@ -66,7 +67,7 @@ static void record_encode(const struct shard *s, struct buf *out)
                              .config_id = s->config_id,
                              .config = buf_bytes(&s->config)};
     birth_encode(&r, out);
-    record_encode_counts(s, s->slot_lo, s->slot_hi, out);
+    tally_encode(&s->tally, s->slot_lo, s->slot_hi, out);
 }
 
 /* Takes the state over from the record: the slots' memory is made here. */
@@ -74,9 +75,6 @@ static bool record_decode(struct shard *s, struct bytes in)
 {
     struct shard_record r;
     struct reader counts;
-    uint16_t slot;
-    uint64_t count;
-    int more;
     if (!birth_decode(s->group, in, &r, &counts) || r.state == SHARD_DEAD) return false;
     s->state = r.state;
     s->replica = r.replica;
@@ -93,13 +91,10 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->config_id = r.config_id;
     buf_append_bytes(&s->config, r.config);
     size_t slots = (size_t)(s->slot_hi - s->slot_lo);
-    s->slot_keys = mem_zalloc(slots * sizeof *s->slot_keys);
+    s->tally = (struct tally){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
     s->expiry_hint = mem_zalloc(slots * sizeof *s->expiry_hint);
-    while ((more = birth_next_count(&r, &counts, &slot, &count)) == 1) {
-        s->slot_keys[slot - s->slot_lo] = (int64_t)count;
-        s->keys += (int64_t)count;
-    }
-    return more == 0;
+    counts_take(s, &r, counts);
+    return true;
 }
 
 /* ---- life ---- */
@@ -191,7 +186,7 @@ void shard_free(struct shard *s)
     space_free(s->space);
     buf_deinit(&s->batch);
     buf_deinit(&s->config);
-    mem_free(s->slot_keys);
+    tally_deinit(&s->tally);
     mem_free(s->expiry_hint);
     mem_free(s);
 }
@@ -201,7 +196,7 @@ void shard_free(struct shard *s)
 static void hint_lower(struct shard *s, struct bytes key)
 {
     if (key.size < KEYS_EXPIRY_HEAD) return;
-    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_FIELDS) return;
+    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_DB_DUE) return;
     uint16_t slot = be16_get(key.data);
     uint64_t *hint = &s->expiry_hint[slot - s->slot_lo], ms = be64_get(key.data + 3);
     if (*hint && ms < *hint) *hint = ms ? ms : 1;
@@ -226,14 +221,14 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
     }
 }
 
-static void count_effect(struct shard *s, uint64_t position, const struct effect *e)
+static void count_effect(struct shard *s, uint64_t position, const struct effect *e, bool own)
 {
     if (e->op == EFFECT_WIPE) {
         s->wiped = position;
-        memset(s->slot_keys, 0, (size_t)(s->slot_hi - s->slot_lo) * sizeof *s->slot_keys);
+        tally_wipe(&s->tally, own);
         s->keys = 0;
     } else if (e->op == EFFECT_COUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
-        s->slot_keys[e->slot - s->slot_lo] += e->delta;
+        tally_add(&s->tally, e->db, e->slot, e->delta, own);
         s->keys += e->delta;
     }
 }
@@ -301,18 +296,16 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
     struct effect e;
     uint8_t version = reader_u8(&r);
     int64_t now_ms = (int64_t)reader_u64(&r);
-    int64_t keys = s->keys;
 
     if (r.bad || version != VALUE_VERSION || !effects_sound(s, r, &after->alone)) return false;
     if (now_ms > s->now_ms) s->now_ms = now_ms;
     s->entry_ms = now_ms;
     while (!s->witness && effects_next(&r, &e) == 1) {
         if (!own) write_effect(s, position, &e);
-        count_effect(s, position, &e);
+        count_effect(s, position, &e, own);
         tell_rows(s, &e);
         after->snaps |= e.op == EFFECT_SNAP;
     }
-    if (own) s->keys_pending -= s->keys - keys;
     return true;
 }
 
@@ -325,7 +318,7 @@ static void newborn_add(struct shard *s, const struct shard_record *r)
     struct newborn *n = &o->newborn[o->newborn_count++];
     *n = (struct newborn){.position = r->applied, .group = r->group};
     birth_encode(r, &n->record);
-    record_encode_counts(s, r->slot_lo, r->slot_hi, &n->record);
+    tally_encode(&s->tally, r->slot_lo, r->slot_hi, &n->record);
     keys_slot(&at, r->slot_lo);
     keys_applied(&key, r->group);
     space_narrow(s->space, buf_bytes(&at), buf_bytes(&key), buf_bytes(&n->record));
@@ -352,10 +345,8 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .config = split->value};
     ASSERT(s->applied == e->position && s->written_high <= s->applied);
     newborn_add(s, &r);
-    for (uint16_t slot = r.slot_lo; slot < r.slot_hi; slot++) {
-        s->keys -= s->slot_keys[slot - s->slot_lo];
-        s->slot_keys[slot - s->slot_lo] = 0;
-    }
+    s->keys -= tally_sum(&s->tally, r.slot_lo, r.slot_hi);
+    tally_resize(&s->tally, split->slot);
     s->slot_hi = split->slot;
 }
 
@@ -404,9 +395,8 @@ bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed)
 static void slots_grow(struct shard *s, uint16_t slot_hi)
 {
     size_t had = (size_t)(s->slot_hi - s->slot_lo), slots = (size_t)(slot_hi - s->slot_lo);
-    s->slot_keys = mem_realloc(s->slot_keys, slots * sizeof *s->slot_keys);
+    tally_resize(&s->tally, slot_hi);
     s->expiry_hint = mem_realloc(s->expiry_hint, slots * sizeof *s->expiry_hint);
-    memset(s->slot_keys + had, 0, (slots - had) * sizeof *s->slot_keys);
     memset(s->expiry_hint + had, 0, (slots - had) * sizeof *s->expiry_hint);
     s->slot_hi = slot_hi;
 }
@@ -418,15 +408,10 @@ static bool shard_merge(struct shard *s, const struct effect *e)
     struct shard_record r;
     struct reader counts;
     struct buf value = {0}, key = {0}, hi = {0}, tombstone = {0};
-    uint16_t slot;
-    uint64_t count;
     bool good = neighbour_read(s, e, &value, &r, &counts);
     if (good) {
         slots_grow(s, r.slot_hi);
-        while (birth_next_count(&r, &counts, &slot, &count) == 1) {
-            s->slot_keys[slot - s->slot_lo] = (int64_t)count;
-            s->keys += (int64_t)count;
-        }
+        counts_take(s, &r, counts);
         if (s->objid_base < r.objid_base + r.sealed) s->objid_base = r.objid_base + r.sealed;
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
@@ -514,7 +499,7 @@ void shard_lead(struct shard *s, uint64_t next)
     ASSERT(s->batch.size == 0);
     s->next = next;
     s->written_high = s->applied;
-    s->keys_pending = 0;
+    tally_forget_pending(&s->tally);
     s->objects = 0;
     s->boundary = s->passed = 0;
 }
@@ -536,7 +521,7 @@ void shard_lost(struct shard *s)
     if (s->written_high > s->applied)
         memset(s->expiry_hint, 0, (size_t)(s->slot_hi - s->slot_lo) * sizeof *s->expiry_hint);
     s->written_high = s->applied;
-    s->keys_pending = 0;
+    tally_forget_pending(&s->tally);
     s->next = s->boundary = s->passed = 0;
 }
 
@@ -606,8 +591,8 @@ static void batch_add(struct shard *s, struct view *v)
     buf_append_bytes(&s->batch, buf_bytes(&v->effects));
     while (effects_next(&r, &e) == 1) {
         write_effect(s, s->next, &e);
-        if (e.op == EFFECT_COUNT) s->keys_pending += e.delta;
-        if (e.op == EFFECT_WIPE) s->keys_pending = -s->keys;
+        if (e.op == EFFECT_COUNT) tally_pend(&s->tally, e.db, e.delta);
+        if (e.op == EFFECT_WIPE) tally_pend_wipe(&s->tally);
         if (effect_is_alone(&e)) s->boundary = s->next;
     }
     s->objects = (uint32_t)(v->objid_next - objid_first(s));
@@ -622,9 +607,17 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     ASSERT(s->next > 0);
     view_begin(v, &src, wall_ms > s->now_ms ? wall_ms : s->now_ms, random,
                objid_first(s) | s->objects, s->slot_lo, s->slot_hi);
-    v->keys = s->keys + s->keys_pending;
+    v->mixed = tally_is_mixed(&s->tally);
     v->effects_max = s->effects_max;
     v->config = buf_bytes(&s->config);
+}
+
+static void task_run(const struct shard *s, struct view *v, const struct shard_task *task)
+{
+    struct tally_db counted = tally_of(&s->tally, task->db);
+    v->db = task->db;
+    v->keys = counted.keys + counted.pending;
+    task->run(task->ctx, v);
 }
 
 /* A split is alone in its entry, carries the configuration of its position, and nothing is
@@ -645,7 +638,7 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
         v->refused = VIEW_SEALED;
         return SHARD_REFUSED;
     }
-    task->run(task->ctx, v);
+    task_run(s, v, task);
     if (v->objid_next - objid_first(s) > SHARD_OBJECTS_MAX && !v->refused)
         v->refused = VIEW_EFFECTS_TOO_LARGE;
     *saw = source.saw;
@@ -675,8 +668,7 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
 
     ASSERT(s->next == 0 && s->state == SHARD_LIVE && !s->witness);
     view_begin(v, &src, s->now_ms, random, 0, s->slot_lo, s->slot_hi);
-    v->keys = s->keys;
-    task->run(task->ctx, v);
+    task_run(s, v, task);
     if (source.failed) return SHARD_FAILED;
     if (v->refused) return SHARD_REFUSED;
     return v->missed ? SHARD_MISS : SHARD_DONE;
@@ -733,7 +725,8 @@ static int expire_slot(struct shard *s, struct view *v, uint16_t slot,
 
     evaluation_begin(s, v, &source, wall_ms, random);
     d.now = (uint64_t)v->now_ms;
-    for (uint8_t kind = KEYS_EXPIRY; kind <= KEYS_FIELDS; kind++) {
+    uint8_t last = v->mixed ? KEYS_DB_DUE : KEYS_FIELDS;
+    for (uint8_t kind = KEYS_EXPIRY; kind <= last; kind++) {
         keys_kind(&lo, slot, kind);
         keys_kind(&hi, slot, kind + 1);
         (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, due_each, &d);
@@ -838,7 +831,7 @@ bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, 
 
 int64_t shard_slot_keys(const struct shard *s, uint16_t slot)
 {
-    return slot >= s->slot_lo && slot < s->slot_hi ? s->slot_keys[slot - s->slot_lo] : 0;
+    return slot >= s->slot_lo && slot < s->slot_hi ? tally_sum(&s->tally, slot, slot + 1) : 0;
 }
 
 /* Counts change only as entries are applied, and a check comes far more often than those. */
@@ -846,8 +839,8 @@ static void check_counts(struct shard *s)
 {
     int64_t sum = 0;
     if (s->summed == s->applied) return;
-    for (int i = 0; i < s->slot_hi - s->slot_lo; i++) sum += s->slot_keys[i];
-    ASSERT(sum == s->keys);
+    for (uint8_t db = 0; db < s->tally.dbs; db++) sum += s->tally.db[db].keys;
+    ASSERT(sum == s->keys && sum == tally_sum(&s->tally, s->slot_lo, s->slot_hi));
     s->summed = s->applied;
 }
 

@@ -34,6 +34,7 @@
 
 #include "ring/slot.h"
 #include "shard/birth.h"
+#include "shard/tally.h"
 #include "shard/view.h"
 #include "store/space.h"
 
@@ -67,7 +68,7 @@ struct shard {
     int64_t now_ms;             /* of the last applied entry, or of the batch if later */
     int64_t entry_ms;           /* of the entry that was applied last: the same on all replicas */
     int64_t keys;               /* live keys, applied */
-    int64_t *slot_keys;         /* the same per slot, [slot_lo, slot_hi) */
+    struct tally tally;         /* the same by database and slot */
     bool txnless;               /* it has no row of a transaction: looking for them reads a block of
                                    each sorted file, and those of large values are large */
     uint64_t summed;            /* up to there shard_check has found that they add up */
@@ -76,7 +77,6 @@ struct shard {
     uint64_t next;         /* position of the open batch */
     uint64_t written_high; /* highest position written to the space: above applied while something
                               is pending */
-    int64_t keys_pending;  /* difference that the pending writes make to keys */
     uint32_t objects;      /* object ids used in the open batch */
     uint64_t boundary; /* position of a split, seal or merge in the batch or proposed; 0: none */
     uint64_t passed;   /* position of the last entry that shard_passed let by; 0: none */
@@ -158,6 +158,7 @@ struct shard_task {
     bool sees_all;
     bool block;     /* wait for the disk instead of a miss */
     bool on_sealed; /* runs on a sealed shard, too: to open it again; others are refused there */
+    uint8_t db;     /* that it begins in */
 };
 /* Runs a task. On DONE its effects are in the batch, and *saw is the position that must be chosen
  * before the answer may leave (0: nothing pending was seen). After MISS run it again once the fetch

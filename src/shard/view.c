@@ -36,6 +36,10 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->source = *source;
     v->now_ms = now_ms;
     v->keys = 0;
+    v->db = 0;
+    v->databases = KEYS_DATABASES;
+    v->mixed = false;
+    v->dbs_written = 0;
     prng_init(&v->random, random_seed);
     v->objid_next = objid_next;
     v->slot_lo = slot_lo;
@@ -81,6 +85,7 @@ static bool is_foreign(const struct view *v, struct bytes key)
 static bool may_write(struct view *v, struct bytes key, size_t value_size)
 {
     ASSERT(!v->alone);
+    v->dbs_written |= 1ull << v->db;
     if (is_foreign(v, key))
         refuse(v, VIEW_FOREIGN);
     else if (v->effects.size - v->overwritten + key.size + value_size > v->effects_max ||
@@ -282,7 +287,8 @@ void view_snap(struct view *v, uint64_t cut, uint64_t ttl_ms)
 void view_count(struct view *v, uint16_t slot, int64_t delta)
 {
     ASSERT(!v->alone);
-    effects_count(&v->effects, slot, delta);
+    v->dbs_written |= 1ull << v->db;
+    effects_count(&v->effects, slot, v->db, delta);
 }
 
 uint64_t view_new_objid(struct view *v)

@@ -67,7 +67,11 @@ struct view_write { /* offsets into effects */
 struct view {
     struct view_source source;
     int64_t now_ms;
-    int64_t keys; /* live keys in the group when the evaluation began (DBSIZE) */
+    uint8_t db; /* the database that keys are of now (redis/database.h); 0 after view_begin */
+    uint8_t databases;    /* how many there are; after view_begin, as many as can be */
+    bool mixed;           /* at a leader: the group has had another database than 0 */
+    uint64_t dbs_written; /* a bit for each in which something was written */
+    int64_t keys; /* live keys of the database in the group when the evaluation began (DBSIZE) */
     struct prng random;
     uint64_t objid_next;       /* next free object id */
     uint16_t slot_lo, slot_hi; /* slots [lo, hi) that this view covers (the group's) */
@@ -177,7 +181,8 @@ void view_merge(struct view *v, uint32_t group, uint64_t sealed);
 /* Each replica keeps the state behind this entry for a cut, for ttl_ms; 0: it lets go of what
  * it keeps for it. */
 void view_snap(struct view *v, uint64_t cut, uint64_t ttl_ms);
-/* The number of live keys in `slot` changed by delta (created +1, deleted -1). */
+/* The number of the database's live keys in `slot` changed by delta (created +1, deleted -1). 0
+ * says just that the database is written to. */
 void view_count(struct view *v, uint16_t slot, int64_t delta);
 uint64_t view_new_objid(struct view *v);
 

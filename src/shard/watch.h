@@ -20,9 +20,9 @@ struct watch {             /* {0} is empty */
 };
 
 /* The key is watched from now on. Returns its version, which is not 0. */
-uint64_t watch_begin(struct watch *w, struct bytes key);
-uint64_t watch_version(const struct watch *w, struct bytes key); /* 0: it has none */
-void watch_written(struct watch *w, struct bytes key);
+uint64_t watch_begin(struct watch *w, uint8_t db, struct bytes key);
+uint64_t watch_version(const struct watch *w, uint8_t db, struct bytes key); /* 0: it has none */
+void watch_written(struct watch *w, uint8_t db, struct bytes key);
 void watch_clear(struct watch *w); /* the leadership is over */
 
 static inline bool watch_any(const struct watch *w)

@@ -277,7 +277,8 @@ void append_judge(struct append_work *a)
 
 /* ---- life ---- */
 
-static const struct caller_owner scribe_owner = {"scribe", 'L', scribe_ask, scribe_ended};
+static const struct caller_owner scribe_owner = {"scribe", 'L', scribe_ask, scribe_ended,
+                                                 .anywhere = true};
 
 struct append_work *append_new(struct sim *s)
 {

@@ -193,8 +193,8 @@ static void caller_lost(struct caller *c, uint64_t wait)
 static void on_opened(void *ctx, struct io_conn *conn)
 {
     struct caller *c = ctx;
-    (void)conn;
-    c->open = true;
+    if (c->all->db) buf_printf(io_conn_out(conn), "SELECT %u\r\n", c->all->db);
+    c->open = !c->all->db; /* else once that is answered */
     c->next_at = 0;
 }
 
@@ -207,6 +207,10 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
         struct bytes left = {in.data + used, in.size - used};
         int64_t n = reply_size(left);
         if (n == 0) break;
+        if (!c->open && bytes_equal(left, BYTES("+OK\r\n"))) {
+            c->open = true;
+            return in.size;
+        }
         if (n < 0 || !c->asks || c->answered == c->sent) {
             caller_strange(c, left);
             return in.size;
@@ -305,6 +309,8 @@ void callers_start(struct callers *all, struct sim *s)
     static const uint64_t patience_ms[] = {200, 500, 1000, 3000};
     ASSERT(all->count <= CALLERS_MAX);
     all->s = s;
+    if (all->owner->anywhere)
+        all->db = (uint32_t)(hash_mix(s->options.seed + all->owner->note) % 3);
     all->io = world_io(s->w, s->clients_host);
     all->think_ns = callers_draw(all, 2, 60) * MILLISECOND;
     all->timeout_ns =

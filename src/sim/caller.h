@@ -51,6 +51,7 @@ struct caller_owner {
     void (*ended)(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole);
     /* Is this error, which is no refusal, an answer as good as another (DONE)? NULL: none is. */
     bool (*takes)(void *ctx, const struct caller *c, struct bytes text);
+    bool anywhere; /* nobody else looks at its keys, so they may be in any database */
 };
 
 struct callers {
@@ -61,6 +62,7 @@ struct callers {
     struct io_client others; /* whose turns go on beside theirs */
     struct prng random;
     uint64_t think_ns, timeout_ns;
+    uint32_t db;
     uint32_t step_ppm; /* how often step_by_step */
     struct caller caller[CALLERS_MAX];
     uint32_t count;

@@ -247,7 +247,8 @@ static void onlooker_ended(void *ctx, struct caller *c, enum caller_outcome how,
 
 /* ---- life ---- */
 
-static const struct caller_owner onlooker_owner = {"onlooker", 'S', onlooker_ask, onlooker_ended};
+static const struct caller_owner onlooker_owner = {"onlooker", 'S', onlooker_ask, onlooker_ended,
+                                                   .anywhere = true};
 
 struct onlookers *onlookers_new(struct sim *s)
 {

@@ -139,7 +139,8 @@ void queues_judge(struct queues *q)
 
 /* ---- life ---- */
 
-static const struct caller_owner queues_owner = {"taker", 'Q', queues_ask, queues_ended};
+static const struct caller_owner queues_owner = {"taker", 'Q', queues_ask, queues_ended,
+                                                 .anywhere = true};
 
 struct queues *queues_new(struct sim *s)
 {

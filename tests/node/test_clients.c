@@ -286,7 +286,7 @@ TEST(a_refused_database_ends_the_connection_behind_the_error)
     struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
     client_says(k, "SET a 1", "+OK\r\n");
     client_says(k, "SELECT 0", "+OK\r\n");
-    client_send(k, BYTES("SELECT 1\r\nFLUSHDB\r\nSET b 1\r\n")); /* as ioredis goes on */
+    client_send(k, BYTES("SELECT 16\r\nFLUSHDB\r\nSET b 1\r\n")); /* as ioredis goes on */
     client_expect(k, "-ERR DB index is out of range");
     cluster_run(&c, 100);
     assert_null(k->conn);

@@ -231,13 +231,13 @@ TEST(what_is_written_to_other_keys_aborts_nothing)
 TEST(watches_that_nobody_ends_take_bounded_memory)
 {
     struct watch w = {0};
-    uint64_t version = watch_begin(&w, BYTES("first"));
+    uint64_t version = watch_begin(&w, 0, BYTES("first"));
     for (uint32_t i = 0; i < 3 * WATCH_KEYS; i++) {
-        if (i == WATCH_KEYS) assert_int_equal(watch_version(&w, BYTES("first")), version);
-        (void)watch_begin(&w, bytes_of(&i, sizeof i));
+        if (i == WATCH_KEYS) assert_int_equal(watch_version(&w, 0, BYTES("first")), version);
+        (void)watch_begin(&w, 0, bytes_of(&i, sizeof i));
     }
     assert_true(w.young.count + w.old.count <= 2 * WATCH_KEYS);
-    assert_int_not_equal(watch_begin(&w, BYTES("first")), version);
+    assert_int_not_equal(watch_begin(&w, 0, BYTES("first")), version);
     watch_clear(&w);
 }
 

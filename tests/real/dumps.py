@@ -7,6 +7,7 @@ import time
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "rdb"))
+import redis
 from harness import expect, main, run, scenario
 from redis_data import FUNCTION, Redis, describe, differences, fill
 
@@ -65,6 +66,27 @@ def a_dump_goes_in_and_comes_out_the_same(env):
     expect(not os.path.exists(f"{env.dir}/synod.rdb.part"), done.stdout)
     expect(not c.any().do("SNAPSHOT", "LIST"), "the snapshot is dropped")
     expect_same(f"{env.dir}/synod.rdb", wanted)
+
+
+@scenario(limit=60, backends=("epoll",))
+def all_databases_go_in_and_come_out(env):
+    def each(server):
+        return [redis.Redis(port=server.port, db=db) for db in range(16)]
+    c, path = env.cluster(groups=4).up(), f"{env.dir}/synod.rdb"
+    with Redis() as source:
+        for db in (0, 1, 15):
+            k = each(source)[db]
+            k.mset({f"key:{i}": db for i in range(100 + db)})
+            k.rpush("list", *(os.urandom(1000) for _ in range(1 + 300 * db)))  # the last comes in parts
+            k.expire("list", 1000 + db)
+        source.client.save()
+        wanted = [describe(k) for k in each(source)]
+        synod(c, "import", source.dump)
+    synod(c, "export", path)
+    with Redis(path) as target:
+        expect([describe(k) for k in each(target)] == wanted, "each has what it had")
+    synod(c, "import", path, "--database", "15", "--replace")
+    expect(c.any().do("GET", "key:0") == b"15", "one alone goes into database 0")
 
 
 @scenario(limit=60, backends=("epoll",))

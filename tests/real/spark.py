@@ -92,7 +92,7 @@ def a_connection_and_its_pipelines_answer_as_redis_does(env):
             exact(conn, b"+OK\r\n", "QUIT")
             expect(conn.rest() == b"", "QUIT ends it, and nothing more was said")
         with n.conn(5) as conn:
-            expect(conn.do("SELECT", 1).startswith("ERR "), "there is no database 1")
+            expect(conn.do("SELECT", 16).startswith("ERR "), "there is no database 16")
             expect(conn.rest() == b"", "nobody goes on in database 0 who asked for another")
 
 

@@ -131,6 +131,33 @@ def transactions_over_groups_answer_as_redis_does(env):
     dialogues(env, spread, coarse=False)
 
 
+def a_database_command(rng, keys):
+    key, other, db = rng.choice(keys), rng.choice(keys), rng.choice([0, 1, 15])
+    return rng.choice([
+        ("SELECT", db), ("SELECT", db), ("MOVE", key, db), ("MOVE", key, rng.choice([16, -1, "x"])), ("COPY", key, other, "DB", db),
+        ("COPY", key, other, "DB", db, "REPLACE"), ("RPUSH", key, *["x" * 200] * 5), ("LRANGE", key, 0, -1), ("PEXPIRETIME", key),
+        ("EVAL", "redis.call('select', ARGV[1]) return redis.call('setnx', ARGV[2], 5)", 1, key, db, other),
+        *(a_command(rng, keys) for _ in range(8))])
+
+
+@scenario(limit=120, backends=("epoll",))
+def numbered_databases_answer_as_those_of_redis_do(env):
+    peer, c = Peer(env), env.cluster(groups=4).up()
+    rng, keys, said = env.rng, spread(c, 2) + TAGGED[:2], []
+    pairs = [(peer.conn(), n.conn()) for n in c.nodes]
+    for _ in range(env.seconds(1500, 20000)):
+        who, dice, steps = rng.randrange(3), rng.random(), [a_database_command(rng, keys)]
+        if dice < 0.15:
+            steps = [("MULTI",), *(a_database_command(rng, keys) for _ in range(rng.randrange(6))), ("EXEC",)]
+        elif dice < 0.3:
+            steps = [rng.choice([("DBSIZE",), ("KEYS", "*")] * 5 + [("FLUSHDB",), ("FLUSHDB",), ("FLUSHALL",), ("RESET",)])]
+        for words in steps:
+            want, got = (sorted(k.do(*words)) if words[0] == "KEYS" else k.do(*words) for k in pairs[who])
+            said.append((who, words, want, got))
+            expect(want == got, "after", *said[-SHOWN:])
+    c.expect_equal_digests()
+
+
 @scenario(limit=60)
 def values_and_their_ttl_move_between_groups_also_large_and_expired_ones(env):
     peer, c = Peer(env), env.cluster().up()

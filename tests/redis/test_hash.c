@@ -573,10 +573,10 @@ static void old_hash(struct world *w, const char *name, int fields)
     struct bytes user = bytes_str(name);
     uint16_t slot = slot_of(user);
     char field[32];
-    keys_meta(&key, slot, user);
+    keys_meta(&key, slot, 0, user);
     buf_u8(&value, OBJECT_HASH), buf_u8(&value, 0), buf_u64(&value, 77), buf_u64(&value, fields);
     effects_put(&effects, buf_bytes(&key), buf_bytes(&value));
-    effects_count(&effects, slot, 1);
+    effects_count(&effects, slot, 0, 1);
     for (int i = 0; i < fields; i++) {
         snprintf(field, sizeof field, "f%03d", i);
         keys_sub(&key, slot, 77, bytes_str(field));

@@ -254,7 +254,7 @@ TEST(copy_leaves_the_source_and_shares_nothing_with_it)
     }
     EXPECT_RUN(&w, "copy none x", "0");
     EXPECT_RUN(&w, "copy a a", "ERR source and destination objects are the same");
-    EXPECT_RUN(&w, "copy a b db 1", "ERR DB index is out of range");
+    EXPECT_RUN(&w, "copy a b db 64", "ERR DB index is out of range");
     EXPECT_RUN(&w, "copy a b db x", "ERR value is not an integer or out of range");
     EXPECT_RUN(&w, "copy a b db", "ERR syntax error");
     EXPECT_RUN(&w, "copy a b over", "ERR syntax error");

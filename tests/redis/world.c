@@ -440,7 +440,7 @@ static size_t collection_check(struct world *w, const struct object *o)
     struct elements_place p;
     if (o->type == OBJECT_HASH && c.map[1].count) {
         assert_true(elements_at(&c.map[1], 0, &p));
-        keys_fields(&key, o->slot, be64_get(p.key.data), o->key);
+        keys_fields(&key, o->slot, 0, be64_get(p.key.data), o->key);
         assert_true(row_is(w, row_find(w, buf_bytes(&key)), buf_bytes(&key)));
     }
     if (o->type == OBJECT_ZSET) assert_true(zset_sound(&c));
@@ -468,7 +468,7 @@ void world_check(struct world *w)
         assert_int_equal(o.slot, slot_of(o.key));
         if (o.expire_ms >= 0) {
             expiries++;
-            keys_expiry(&key, o.slot, (uint64_t)o.expire_ms, o.key);
+            keys_expiry(&key, o.slot, 0, (uint64_t)o.expire_ms, o.key);
             assert_true(row_is(w, row_find(w, buf_bytes(&key)), buf_bytes(&key)));
         }
         if (o.type == OBJECT_STRING && o.objid == 0) continue;

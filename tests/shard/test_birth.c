@@ -236,15 +236,15 @@ TEST(a_damaged_record_is_told_and_not_opened)
     }
     write_raw(&r, 1, buf_bytes(&good));
     assert_true(list(&r));
-    birth_encode_count(&good, 3, 10);
-    birth_encode_count(&good, 7, 1);
+    birth_encode_count(&good, (struct birth_count){3, 0, 10});
+    birth_encode_count(&good, (struct birth_count){7, 0, 1});
     write_raw(&r, 1, buf_bytes(&good));
     assert_true(list(&r));
     struct shard *s = open_shard(&r, 1, NULL);
     assert_int_equal(s->keys, 11);
     shard_check(s);
     shard_free(s);
-    birth_encode_count(&good, 8, 1); /* a slot of somebody else */
+    birth_encode_count(&good, (struct birth_count){8, 0, 1}); /* a slot of somebody else */
     write_raw(&r, 1, buf_bytes(&good));
     assert_false(list(&r));
     assert_null(open_shard(&r, 1, NULL));

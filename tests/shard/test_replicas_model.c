@@ -123,7 +123,7 @@ static void write_key(struct model *m, struct buf *v, uint16_t slot, unsigned k,
         effects_put(v, key_bytes(m, slot, k), value_bytes(m, value));
     else
         effects_del(v, key_bytes(m, slot, k));
-    if (k < PLAIN && !*at != !value) effects_count(v, slot, value ? 1 : -1);
+    if (k < PLAIN && !*at != !value) effects_count(v, slot, 0, value ? 1 : -1);
     *at = value;
 }
 

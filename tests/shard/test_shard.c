@@ -229,7 +229,7 @@ static void settle(struct rig *r)
 {
     propose(r);
     while (r->chosen < r->count) choose(r);
-    assert_int_equal(r->leader.shard->keys_pending, 0);
+    assert_int_equal(tally_of(&r->leader.shard->tally, 0).pending, 0);
     same_state(&r->leader, &r->follower);
 }
 

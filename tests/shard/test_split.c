@@ -411,7 +411,7 @@ TEST(a_split_outside_the_group_of_itself_or_with_company_is_refused)
         key_of(&key, 1, 1);
         if (i == 1) effects_put(&bad, buf_bytes(&key), BYTES("v"));
         effects_split(&bad, i == 2 ? 1 : 2, i == 3 ? 0 : i == 4 ? 8 : 5, BYTES("c"));
-        if (i == 0) effects_count(&bad, 1, 1);
+        if (i == 0) effects_count(&bad, 1, 0, 1);
         if (i == 5) bad.size--;
         assert_false(shard_apply(s.shard[1], &e, true, buf_bytes(&bad), false));
     }
@@ -516,7 +516,7 @@ TEST(a_merge_with_another_than_the_sealed_neighbour_is_not_applied)
         if (i == 1) assert_false(shard_apply(s.shard[1], &e, true, buf_bytes(&v), false));
     }
     value_begin(&v);
-    effects_count(&v, 1, 0);
+    effects_count(&v, 1, 0, 0);
     assert_false(shard_value_merges(buf_bytes(&v), &group, &sealed)); /* any other entry */
     buf_deinit(&v);
     site_deinit(&s);

@@ -57,7 +57,7 @@ static void name_key(uint32_t g)
         slot = slot_of(bytes_str(text));
     } while (slot < slot_lo(g) || slot >= slot_lo(g + 1));
     name_set(&key_name[g], bytes_str(text));
-    keys_meta(&row, slot, bytes_str(text));
+    keys_meta(&row, slot, 0, bytes_str(text));
     name_set(&cell_name[g][0], buf_bytes(&row));
     buf_deinit(&row);
 }

@@ -164,6 +164,7 @@ static void run(void *ctx)
     if (a->barred || a->failed) return;
     view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed, 0,
                a->slot_lo, a->slot_hi);
+    v->db = r->db;
     v->keys = a->keys;
     v->work_max = WORK_MAX;
     v->reply = &r->reply;
@@ -185,7 +186,7 @@ static void expire(void *ctx, struct view *v)
     struct object o;
     while (effects_next(&r, &e) == 1) {
         bool changed = e.op == EFFECT_DEL || e.op == EFFECT_PUT;
-        if (!changed || e.key.size < KEYS_META_HEAD || e.key.data[2] != KEYS_META) continue;
+        if (!changed || !keys_is_meta(e.key)) continue;
         struct bytes key = keys_user(e.key, KEYS_META_HEAD);
         if (locks_bar(&g->locks, key, LOCK_EXCLUSIVE)) continue;
         (void)object_get(v, key, &o);
@@ -199,7 +200,7 @@ static bool expired(struct away *a)
     struct request *r = a->r;
     struct node *n = r->node;
     struct group *g = n->group[r->group];
-    struct shard_task task = {.run = expire, .ctx = a, .block = true};
+    struct shard_task task = {.run = expire, .ctx = a, .block = true, .db = r->db};
     uint64_t saw;
     if (!view_wrote(&a->view)) return true;
     if (a->era != g->era || !group_begins(g)) return false;
@@ -278,7 +279,7 @@ static void keep_state(struct away *a, struct group *g)
     keys_slot(&a->lo, s->slot_lo);
     keys_slot(&a->hi, s->slot_hi);
     a->now_ms = group_time_ms(g);
-    a->keys = s->keys;
+    a->keys = tally_of(&s->tally, a->r->db).keys;
     a->seed = prng_u64(&g->node->random);
 }
 

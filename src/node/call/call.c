@@ -18,6 +18,7 @@ static struct request *request_of(struct node *n, const struct call *c)
     struct request *r = request_new(n);
     request_take(r, cmd, &a, 2);
     if (a.v != few) mem_free(a.v);
+    r->db = c->db;
     r->done = c->done;
     r->done_ctx = c->ctx;
     r->traced = c->report != NULL;
@@ -51,6 +52,7 @@ struct request *call_part(struct request *parent, const struct command *cmd,
 {
     struct request *r = request_new(parent->node);
     request_take(r, cmd, a, parent->version);
+    r->db = parent->db;
     r->parent = parent;
     parent->children++;
     request_start(r, group);

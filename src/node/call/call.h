@@ -29,6 +29,7 @@ struct call {
     struct buf *report; /* gets what the leader's trace says, before done is called; or NULL */
     uint64_t *upto;     /* likewise: whoever has applied that has all that the answer tells */
     uint64_t within;    /* ns; 0: as long as any request may take */
+    uint8_t db;
 };
 
 /* To a group, whatever slots it has. `done` is called before this returns only if no such group is
@@ -45,7 +46,7 @@ struct request *call_own(struct node *n, const struct call *c);
 static inline void call_ask(struct node *n, uint32_t group, const char *name,
                             const struct bytes *arg, uint32_t count, call_done *done, void *ctx)
 {
-    call_group(n, group, &(struct call){name, arg, count, done, ctx});
+    call_group(n, group, &(struct call){name, arg, count, done, .ctx = ctx});
 }
 
 #endif

@@ -129,6 +129,7 @@ void client_answer_ran(struct client *c, struct hold hold, size_t held_before,
     a->said_size = (uint32_t)(c->said.size - before);
     a->ran = cmd;
     a->version = c->version;
+    a->db = c->db;
     a->slot = (int16_t)slot;
 }
 
@@ -156,6 +157,7 @@ static struct request *request_for(struct client *c, uint32_t i)
     r->client = c;
     r->seq = c->answer_seq + i;
     r->version = c->version;
+    r->db = c->db;
     c->async++;
     r->room = room_for(c);
     client_reserve(r, r->room);
@@ -203,6 +205,7 @@ void client_rescue(struct client *c)
             request_take(r, a->ran, &words, a->version);
             buf_append(&r->reply, c->held.data + held_at, a->size);
             r->deadline = a->began + REQUEST_DEADLINE;
+            if (!MUTANT(MUTANT_DB_RESENT)) r->db = a->db;
             r->group = a->hold.group;
             r->hold = a->hold;
             r->keyed = a->slot >= 0;

@@ -12,7 +12,7 @@ struct answer { /* one a command, in order */
     uint64_t began;
     const struct command *command; /* NULL: there is no such */
     uint32_t said_size; /* its words, next in client->said: as SLOWLOG shows them, or all of */
-    uint8_t version;
+    uint8_t version, db;
     int16_t slot;
     const struct command *ran; /* what was evaluated at once, and may have to be again; or NULL */
     struct request *request;
@@ -39,6 +39,7 @@ struct client {
     struct io_conn *conn;
     uint64_t id;
     uint8_t version;
+    uint8_t db; /* SELECT */
     struct resp_args args;
     struct answer *answers; /* ring */
     uint32_t answer_head, answer_count, answer_capacity;

@@ -13,39 +13,45 @@ void park_note_age(struct request *q)
     buf_deinit(&waited);
 }
 
-/* Of those who take something one is told, of those who only read all are. */
-static uint64_t class_of(const struct await_item *item)
+/* Of those who take something one is told in each database, of those who only read all are. */
+static uint64_t class_of(const struct await_item *item, uint8_t db)
 {
     switch (item->kind) {
     case 's':
     case 'S': return 0;
-    case 'g': return hash64(item->what, 0) | 1u << 8;
-    default: return item->kind | 0x20u; /* in small letters */
+    case 'g': return hash64(item->what, db) | 1u << 8;
+    default: return item->kind | 0x20u | (uint64_t)db << 9; /* in small letters */
     }
 }
 
+struct parking {
+    struct buf items;
+    uint8_t db;
+};
+
 static void park_item(void *ctx, const struct await_item *item)
 {
-    struct waits_item i = {item->key, class_of(item)};
-    buf_append(ctx, &i, sizeof i);
+    struct parking *p = ctx;
+    struct waits_item i = {item->key, class_of(item, MUTANT(MUTANT_DB_ONE_LINE) ? 0 : p->db)};
+    buf_append(&p->items, &i, sizeof i);
 }
 
 void park_begin(struct request *r, struct group *g)
 {
-    struct buf items = {0};
+    struct parking p = {.db = r->db};
     park_note_age(r);
     struct reader in = reader_of(r->args.v[2]);
     uint64_t waited = reader_u64(&in),
              now = r->origin ? r->came : r->node->now; /* when it said so */
-    await_asked(&r->args, park_item, &items);
+    await_asked(&r->args, park_item, &p);
     list_remove(&r->link);
     r->deadline = UINT64_MAX;
     r->misses = 0;
     request_rests(r, true);
     r->waiter = waits_add(&g->waits, r, waited < now ? now - waited : 0,
-                          (const struct waits_item *)(const void *)items.data,
-                          (uint32_t)(items.size / sizeof(struct waits_item)));
-    buf_deinit(&items);
+                          (const struct waits_item *)(const void *)p.items.data,
+                          (uint32_t)(p.items.size / sizeof(struct waits_item)));
+    buf_deinit(&p.items);
 }
 
 void park_end(struct request *r)

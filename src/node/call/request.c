@@ -357,9 +357,10 @@ static void request_fetched(void *ctx, struct space_fetch *f);
 
 static void want_key(void *ctx, struct bytes key)
 {
-    struct buf *keys = ctx, meta = {0};
-    keys_meta(&meta, slot_of(key), key);
-    buf_blob(keys, buf_bytes(&meta));
+    struct request *r = ctx;
+    struct buf meta = {0};
+    keys_meta(&meta, slot_of(key), r->db, key);
+    buf_blob(&r->fetch.more, buf_bytes(&meta));
     buf_deinit(&meta);
 }
 
@@ -376,9 +377,9 @@ static void want_more(struct request *r)
         (r->args.count < 8 && !txn_is(r->command)))
         return;
     if (r->command->kind == CMD_IS_LOCK && locks_items_sound(r->args.v[9]))
-        locks_items(r->args.v[9], want_item, &r->fetch.more);
+        locks_items(r->args.v[9], want_item, r);
     else if (r->command->first)
-        (void)command_keys(r->command, &r->args, want_key, &r->fetch.more);
+        (void)command_keys(r->command, &r->args, want_key, r);
 }
 
 void request_fetch(struct request *r, struct group *g)
@@ -510,7 +511,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return ATTEMPT_WAITS;
     }
     buf_clear(&r->reply);
-    struct run_options o = {r->version, r->misses >= MISSES_MAX, room_now(r), ahead_content(r)};
+    struct run_options o = {r->version, r->db, r->misses >= MISSES_MAX, room_now(r),
+                            ahead_content(r)};
     switch (seat_run(g, r->command, &r->args, o, &r->reply, &r->hold)) {
     case RAN_MISSED:
         if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
@@ -579,6 +581,7 @@ bool request_forward(struct request *r, struct group *g)
                              .slot_lo = r->slot_hi ? r->slot : 0,
                              .slot_hi = r->slot_hi,
                              .version = r->version,
+                             .db = r->db,
                              .traced = r->traced,
                              .room = r->room,
                              .memory = r->memory,
@@ -743,6 +746,7 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     r->command = cmd;
     r->args = w->args;
     r->version = w->version;
+    r->db = w->db;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     r->deadline = n->now + REQUEST_DEADLINE;
     r->traced = w->traced;

@@ -26,6 +26,7 @@ struct request {
     struct node *node;
     uint8_t state;
     uint8_t version; /* RESP */
+    uint8_t db;      /* that it begins in */
     bool writes;
     bool gone;    /* the asker is gone: drop the reply */
     bool sent;    /* others of its client may have been done since: it was forwarded, or kept */
@@ -67,7 +68,8 @@ struct request {
     struct list behind;
 
     /* of a parent */
-    bool begun; /* something of it was sent, or evaluated */
+    bool begun;   /* something of it was sent, or evaluated */
+    bool deletes; /* page by page */
     uint32_t children, next_group;
     int64_t sum;
     uint64_t items;
@@ -87,6 +89,8 @@ struct request {
     bool wait_disks;           /* WAITAOF: the reply has two numbers */
     bool traced;               /* TRACE: the reply is wrapped (trace.c) */
     bool watching;             /* WATCH: the reply is kept (multi.c) */
+    bool selects;              /* EXEC: if it is done, its client is in */
+    uint8_t selected;          /* ... this database (multi.c) */
     bool called_off;           /* LOCK: its transaction has ended meanwhile */
     struct buf *report;        /* the asker's, who wants reply and report apart; else NULL */
     uint64_t *upto;            /* `done` is told hold.upto here; or NULL */

@@ -144,7 +144,7 @@ static void scan_add(struct request *p, struct outcome got)
     if (p->reply.size >= PAGE_BYTES) p->items = 0;
 }
 
-/* ---- DELMATCH ---- */
+/* ---- DELMATCH and FLUSHDB ---- */
 
 static void delete_ask(struct request *p, const char *name, struct bytes *v, uint32_t count,
                        uint16_t slot)
@@ -163,10 +163,29 @@ static void delete_scan(struct request *p)
     struct bytes v[] = {{0},
                         bytes_of(place, reply_format_i64(place, (int64_t)p->place)),
                         BYTES("MATCH"),
-                        p->args.v[1],
+                        p->command->spread == CMD_SPREAD_FLUSH ? BYTES("*") : p->args.v[1],
                         BYTES("COUNT"),
                         BYTES("500")};
     delete_ask(p, "scan", v, 6, (uint16_t)(p->place >> SCAN_HASH_BITS));
+}
+
+static void delete_begin(struct request *p)
+{
+    p->deletes = true;
+    p->sum = 0;
+    buf_clear(&p->reply);
+    delete_scan(p);
+}
+
+/* Groups that have had database 0 alone are wiped; the others say how many keys are left. */
+static void flush_begin(struct request *p)
+{
+    if (!database_flush_parse(&p->args, &(struct reply){&p->reply, p->version}))
+        request_done(p);
+    else if (p->db)
+        delete_begin(p);
+    else
+        spread_over(p, 0, SLOT_COUNT);
 }
 
 /* A page has come, or its keys are deleted. */
@@ -214,7 +233,9 @@ void request_spread(struct client *c, const struct command *cmd, const struct cm
     if (cmd->spread == CMD_SPREAD_CURSOR) {
         scan_begin(r);
     } else if (cmd->spread == CMD_SPREAD_DELETE) {
-        delete_scan(r);
+        delete_begin(r);
+    } else if (cmd->spread == CMD_SPREAD_FLUSH) {
+        flush_begin(r);
     } else if (cmd->spread == CMD_SPREAD_ANY) {
         r->next_group = (uint32_t)prng_below(&n->random, n->group_count);
         spread_next(r);
@@ -239,6 +260,7 @@ static void parent_finish(struct request *p)
     switch (p->command->spread) {
     case CMD_SPREAD_DELETE:
     case CMD_SPREAD_SUM: reply_i64(&out, p->sum); break;
+    case CMD_SPREAD_FLUSH:
     case CMD_SPREAD_OK: reply_ok(&out); break;
     case CMD_SPREAD_CONCAT:
         reply_array(&out, (size_t)p->sum);
@@ -259,7 +281,7 @@ static void parent_add(struct request *p, struct bytes reply)
     enum cmd_spread how = p->command->spread;
     bool error = got.status != OUTCOME_DONE;
     if (p->failed) return;
-    if (how == CMD_SPREAD_DELETE) {
+    if (p->deletes) {
         delete_add(p, got);
     } else if (how == CMD_SPREAD_CURSOR && (!error || p->sum)) {
         scan_add(p, got);
@@ -286,8 +308,11 @@ void spread_child_done(struct request *parent, struct request *child)
     else if (parent->command->spread == CMD_SPREAD_CURSOR && !parent->failed && parent->items &&
              parent->place)
         scan_next(parent);
-    else if (parent->command->spread == CMD_SPREAD_DELETE && !parent->failed && parent->place)
+    else if (parent->deletes && !parent->failed && parent->place)
         delete_scan(parent);
+    else if (parent->command->spread == CMD_SPREAD_FLUSH && !parent->deletes && !parent->failed &&
+             parent->sum)
+        delete_begin(parent);
     else
         parent_finish(parent);
 }

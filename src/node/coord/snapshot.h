@@ -28,6 +28,9 @@ void snapshot_open(struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot
 /* The reactor's, when nobody reads. The stream need not have ended. */
 void snapshot_close(struct snapshot_stream *s);
 
+/* What is read from now on is of this database; at first of 0. */
+void snapshot_select(struct snapshot_stream *s, uint8_t db);
+
 enum snapshot_result {
     SNAPSHOT_PIECE,       /* and there may be more */
     SNAPSHOT_END,         /* a piece, the last one */
@@ -44,5 +47,7 @@ enum snapshot_result snapshot_piece(struct snapshot_stream *s, uint64_t *place,
 /* A part of one value, or nothing (cut_read_part). Otherwise the same. */
 enum snapshot_result snapshot_part(struct snapshot_stream *s, struct bytes key,
                                    struct dump_part *part, struct buf *out);
+/* The databases that have keys in its slots, a bit for each. Otherwise the same. */
+enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs);
 
 #endif

@@ -24,6 +24,7 @@ struct snapshot_stream {
     void *ctx;
     /* whoever reads */
     struct view view;
+    uint8_t db;
     bool begun, failed;
     bool keys_only; /* then elements would be read for nothing */
     struct read_ahead ahead;
@@ -214,17 +215,27 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
 }
 
 /* The first reader's thread does what transactions in the cut have yet to do. */
-static bool stream_begin(struct snapshot_stream *s)
+static void stream_overlay(struct snapshot_stream *s)
 {
     const struct pin *p = s->pin;
-    if (s->begun) return !s->failed;
     s->begun = true;
     s->ahead.state = p->state;
     view_init(&s->view);
     view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0, OBJIDS,
                p->slot_lo, p->slot_hi);
     s->failed = !cut_overlay(&s->view, buf_bytes(&p->in));
+}
+
+static bool stream_begin(struct snapshot_stream *s)
+{
+    if (!s->begun) stream_overlay(s);
+    s->view.db = s->db;
     return !s->failed;
+}
+
+void snapshot_select(struct snapshot_stream *s, uint8_t db)
+{
+    s->db = db;
 }
 
 enum snapshot_result snapshot_piece(struct snapshot_stream *s, uint64_t *place,
@@ -256,6 +267,14 @@ enum snapshot_result snapshot_part(struct snapshot_stream *s, struct bytes key,
     enum cut_read read = cut_read_part(&s->view, key, part, out);
     lent_free(&s->lent);
     return read == CUT_READ ? SNAPSHOT_END : SNAPSHOT_E_IO;
+}
+
+enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs)
+{
+    if (!stream_begin(s)) return SNAPSHOT_E_IO;
+    s->keys_only = true;
+    *dbs = scan_databases(&s->view, s->slot_lo, s->slot_hi);
+    return s->view.missed ? SNAPSHOT_E_IO : SNAPSHOT_END;
 }
 
 /* ---- who has what ---- */

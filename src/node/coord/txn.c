@@ -154,9 +154,9 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t ask, const char 
     *a = (struct answer_for){t, i, ask, strcmp(name, "synod|lock") == 0, 0, {0}, 0};
     if (t->trace) a->step = txn_trace_asked(t, i, name);
     t->open++;
-    call_group(
-        t->node, t->part[i].group,
-        &(struct call){name, arg, count, answered, a, a->step ? &a->report : NULL, &a->upto, 0});
+    call_group(t->node, t->part[i].group,
+               &(struct call){name, arg, count, answered, a, a->step ? &a->report : NULL, &a->upto,
+                              .db = a->locks && t->r ? t->r->db : 0});
 }
 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,

@@ -49,8 +49,7 @@ static uint32_t upgrade(struct transaction *t, const struct view *v, size_t from
     struct effect e;
     uint32_t part = UINT32_MAX;
     while (effects_next(&r, &e) == 1) {
-        bool meta = (e.op == EFFECT_PUT || e.op == EFFECT_DEL) && e.key.size > KEYS_META_HEAD &&
-                    e.key.data[2] == KEYS_META;
+        bool meta = (e.op == EFFECT_PUT || e.op == EFFECT_DEL) && keys_is_meta(e.key);
         struct item *item = meta ? transaction_item_of(t, keys_user(e.key, KEYS_META_HEAD)) : NULL;
         if (!item || item->mode == LOCK_EXCLUSIVE || (part != UINT32_MAX && part != item->part))
             continue;
@@ -68,8 +67,15 @@ static void effect_copy(struct buf *out, const struct effect *e)
     case EFFECT_PUT: effects_put(out, e->key, e->value); break;
     case EFFECT_DEL: effects_del(out, e->key); break;
     case EFFECT_TRASH: effects_trash(out, e->key); break;
-    default: effects_count(out, e->slot, e->delta);
+    default: effects_count(out, e->slot, e->db, e->delta);
     }
+}
+
+/* Rows of elements do not tell of which database they are, and their leader must know (WATCH). */
+static void put_databases(struct buf *out, uint16_t slot, uint64_t dbs)
+{
+    if (dbs == 1 || MUTANT(MUTANT_DB_UNTOLD)) return;
+    for (; dbs; dbs &= dbs - 1) effects_count(out, slot, (uint8_t)__builtin_ctzll(dbs), 0);
 }
 
 static void split_effects(struct transaction *t, const struct view *v)
@@ -84,6 +90,7 @@ static void split_effects(struct transaction *t, const struct view *v)
         if (at != slot) i = transaction_part_of(t, n->slot_group[slot]);
         at = slot;
         if (i == t->parts) continue; /* the map has changed: the leader will say so */
+        if (!t->part[i].effects.size) put_databases(&t->part[i].effects, slot, v->dbs_written);
         effect_copy(&t->part[i].effects, &e);
         t->state[i].writes = true;
     }
@@ -262,6 +269,8 @@ static void view_run(struct transaction *t, struct view *v)
     v->scripts = script_engine_runner(t->node->scripts.engine);
     v->level = node_level(t->node);
     v->audience = t->node->audience;
+    v->databases = node_databases(t->node);
+    v->db = t->r->db;
     v->touch = touch;
     v->touch_ctx = t;
     t->wants = false;
@@ -340,6 +349,7 @@ static void commit(struct transaction *t)
     enum view_result done = VIEW_ABSENT;
     buf_clear(&t->reply);
     v->reply = NULL;
+    v->db = t->r->db;
     if (t->token.size)
         done = once_commit(v, buf_bytes(&t->token), &out);
     else

@@ -11,6 +11,7 @@
 #include "base/prng.h"
 #include "node/core/clock.h"
 #include "node/core/parts.h"
+#include "redis/database.h"
 #include "ring/ring.h"
 #include "store/log.h"
 
@@ -178,6 +179,11 @@ uint8_t node_level_common(const struct node *n, bool surely);
 static inline uint8_t node_level(const struct node *n)
 {
     return n->ring.epoch ? n->ring.level : node_level_common(n, false);
+}
+static inline uint8_t node_databases(const struct node *n)
+{
+    if (node_level(n) < DATABASE_LEVEL) return 1;
+    return n->config.databases ? n->config.databases : DATABASE_COUNT;
 }
 void node_log(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void node_fatal(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));

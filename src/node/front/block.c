@@ -103,7 +103,8 @@ static struct request *ask(struct request *r, uint32_t group, const char *name, 
     uint32_t head = first.size > 0;
     if (head) gather_word(&g, first);
     await_items(r->command, &r->args, gather_item, &g);
-    struct call c = {name, (struct bytes *)(void *)g.v.data, (uint32_t)(g.v.size / sizeof first)};
+    struct call c = {name, (struct bytes *)(void *)g.v.data, (uint32_t)(g.v.size / sizeof first),
+                     .db = r->db};
     struct request *q = c.count > head ? call_slot(r->node, slot_of(c.arg[head]), &c) : NULL;
     buf_deinit(&g.v);
     return q;

@@ -346,3 +346,17 @@ const struct io_handler client_handler = {.opened = client_opened,
                                           .drained = client_drained,
                                           .closed = client_closed,
                                           .ended = client_ended};
+
+/* Clients go on after a refusal (ioredis), where they were: so it is the last that they hear. */
+bool client_may_select(struct client *c, int64_t db, struct reply *out)
+{
+    const struct node *n = c->node;
+    if (db >= 0 && db < node_databases(n)) return true;
+    reply_errorf(out,
+                 "ERR DB index is out of range: the last is %d (%s); the connection is closed, so "
+                 "that nothing is done in one that was meant for another",
+                 node_databases(n) - 1,
+                 node_level(n) < DATABASE_LEVEL ? "until all nodes are upgraded" : "--databases");
+    c->closing = true;
+    return false;
+}

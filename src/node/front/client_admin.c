@@ -8,7 +8,7 @@ static void client_line(struct client *c, struct buf *out)
     char command[COMMAND_NAME_MAX] = "NULL";
     if (c->last_command) command_full_name(c->last_command, command);
     buf_printf(out,
-               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=0 sub=%u "
+               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=%u sub=%u "
                "psub=%u ssub=%u multi=%lld qbuf=0 qbuf-free=0 ",
                (unsigned long long)c->id, c->conn->peer, n->listen, (unsigned long long)c->id,
                c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
@@ -18,7 +18,7 @@ static void client_line(struct client *c, struct buf *out)
                : c->listener                     ? "P"
                : c->readonly                     ? "r"
                                                  : "N",
-               listener_count(c, TOPIC_CHANNEL), listener_count(c, TOPIC_PATTERN),
+               c->db, listener_count(c, TOPIC_CHANNEL), listener_count(c, TOPIC_PATTERN),
                listener_count(c, TOPIC_SHARD), (long long)multi_count(c));
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "

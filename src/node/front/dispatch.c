@@ -32,6 +32,8 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
     if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
     if (!gate_admits(&gate, cmd, a, out)) return false;
+    /* It may have selected before the node had joined, and knew its cluster's level. */
+    if (c->db && !client_may_select(c, c->db, out)) return false;
     if (cmd->flags & (CMD_LOCAL | CMD_SYSTEM) || budget_left(n)) return true;
     n->stats.refused_memory++;
     reply_error(out, TEXT_MEMORY);
@@ -131,5 +133,6 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
 bool front_keeps(struct request *r)
 {
     if (r->watching) multi_watched(r);
+    if (r->selects) multi_selected(r);
     return block_begins(r);
 }

@@ -48,6 +48,8 @@ void client_end(struct client *c);
 void clients_slow(struct node *n);     /* closes those that will never read */
 void client_release(struct client *c); /* sends what may leave */
 struct client *client_by_id(struct node *n, uint64_t id);
+/* False: there is no such database, `out` has the error, and the connection ends behind it. */
+bool client_may_select(struct client *c, int64_t db, struct reply *out);
 
 /* ---- dispatch.c ---- */
 /* c->args is a whole command. False: the client is stalled, and it comes again. */
@@ -87,6 +89,7 @@ void multi_discard(struct client *c, struct reply *out);
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_unwatch(struct client *c, struct reply *out);
 void multi_watched(struct request *r);        /* a WATCH has its reply */
+void multi_selected(struct request *r);       /* an EXEC that `selects` has */
 uint32_t multi_flags(const struct client *c); /* of the commands between MULTI and EXEC */
 
 /* ---- once.c ---- */

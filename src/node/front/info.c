@@ -1,6 +1,7 @@
 /* INFO: the sections and fields that Redis's tools read, with true values or none. */
 #include "node/front/front.h"
 #include "base/mem.h"
+#include "shard/keys.h"
 
 #include <stdio.h>
 #include <sys/resource.h>
@@ -228,10 +229,14 @@ static void info_cluster(struct client *c, struct buf *out)
 
 static void info_keyspace(struct client *c, struct buf *out)
 {
-    int64_t keys = 0;
-    for (uint32_t i = 0; i < c->node->group_count; i++)
-        if (c->node->group[i]->shard) keys += c->node->group[i]->shard->keys;
-    if (keys) buf_printf(out, "db0:keys=%lld,expires=0,avg_ttl=0\r\n", (long long)keys);
+    int64_t keys[KEYS_DATABASES] = {0};
+    for (uint32_t i = 0; i < c->node->group_count; i++) {
+        const struct shard *s = c->node->group[i]->shard;
+        for (uint8_t db = 0; s && db < s->tally.dbs; db++) keys[db] += s->tally.db[db].keys;
+    }
+    for (int db = 0; db < KEYS_DATABASES; db++)
+        if (keys[db])
+            buf_printf(out, "db%d:keys=%lld,expires=0,avg_ttl=0\r\n", db, (long long)keys[db]);
 }
 
 /* For snapshots: attempts at cuts that this node coordinated; how long groups that it leads were

@@ -442,6 +442,7 @@ static void submit(struct client *client, const struct command *cmd, const struc
     struct job_spec_error error;
     struct buf encoded = {0};
     char drawn[32];
+    if (client->db) return reply_error(out, "ERR jobs read and write database 0 alone: SELECT 0");
     bool run = what == CALL_RUN;
     bool sound = run ? job_spec_run(a->v + 2, a->count - 2, &spec, &error)
                      : job_spec_submit(a->v + 2, a->count - 2, &spec, &error);

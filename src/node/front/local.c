@@ -54,6 +54,7 @@ static void local_reset(struct local *l)
 {
     struct client *c = l->c;
     c->version = l->out->version = 2;
+    c->db = 0;
     c->reply_mode = CLIENT_REPLY_ON;
     c->name[0] = 0;
     c->known = !l->n->password.size;
@@ -114,18 +115,19 @@ static void local_unwatch(struct local *l)
     multi_unwatch(l->c, l->out);
 }
 
-/* Clients that ask for another database go on after a refusal (ioredis), in database 0: so it is
- * the last that they hear on this connection. */
 static void local_select(struct local *l)
 {
-    int64_t db;
-    if (bytes_to_i64(l->a->v[1], &db) && db == 0) {
-        reply_ok(l->out);
-        return;
-    }
-    reply_error(l->out, "ERR DB index is out of range: synod has database 0 alone; the connection "
-                        "is closed, so that nothing is done there that was meant for another");
-    l->c->closing = true;
+    int64_t db = database_named(l->a);
+    if (!client_may_select(l->c, db, l->out)) return;
+    l->c->db = (uint8_t)db;
+    reply_ok(l->out);
+}
+
+static void local_swapdb(struct local *l)
+{
+    reply_error(l->out,
+                "ERR SWAPDB is not supported: a key is stored with the number of its database, so "
+                "all would have to be written again, in all groups at one moment");
 }
 
 static void local_auth(struct local *l)
@@ -519,6 +521,7 @@ static const struct local_row locals[] = {
     {"savepoint", local_savepoint},
     {"select", local_select},
     {"shutdown", local_shutdown},
+    {"swapdb", local_swapdb},
     {"time", local_time},
     {"trace", local_trace},
     {"unwatch", local_unwatch},

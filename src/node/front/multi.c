@@ -61,6 +61,8 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 {
     struct multi *m = c->multi;
     struct buf item = {0};
+    if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_named(a), out))
+        return multi_break(c);
     multi_put_command(&item, a);
     bool fits = m->count < COUNT_MAX && m->items.size + item.size <= ITEMS_MAX;
     if (fits) {
@@ -123,8 +125,16 @@ void multi_unwatch(struct client *c, struct reply *out)
     reply_ok(out);
 }
 
-/* What the node itself answers becomes a reply, in `own`; the others stay. */
-static void item_answer(struct client *c, struct bytes *item, struct buf *own)
+/* The databases of an EXEC: its client's before it, that of its first command on keys, in which it
+ * is sent, and that which its client is in afterwards, if it is done. */
+struct course {
+    bool begun;
+    uint8_t before, first, last;
+};
+
+/* What the node itself answers becomes a reply, in `own`; the others stay, and so does a SELECT
+ * that leads away from where the first of them is. */
+static void item_answer(struct client *c, struct bytes *item, struct buf *own, struct course *dbs)
 {
     struct buf storage = {0};
     struct cmd_args a;
@@ -134,7 +144,11 @@ static void item_answer(struct client *c, struct bytes *item, struct buf *own)
         buf_u8(own, MULTI_REPLY);
         struct reply out = {own, c->version};
         local_command(c, cmd, &a, &out);
-        *item = buf_bytes(own);
+        if (!dbs->begun || c->db == dbs->last) *item = buf_bytes(own);
+        if (!dbs->begun) dbs->first = c->db;
+        dbs->last = c->db;
+    } else {
+        dbs->begun = true;
     }
     buf_deinit(&storage);
 }
@@ -153,23 +167,40 @@ static const struct command *exec_named(uint32_t flags)
     return command_named(flags & CMD_DENYOOM ? "synod|exec" : "synod|exec-free");
 }
 
-/* `whole` are the arguments with a token in front, `a` those of the transaction itself. */
-static void exec_send(struct client *c, uint32_t flags, const struct cmd_args *whole,
-                      const struct cmd_args *a, bool traced, struct reply *out)
+static void exec_answer(const struct cmd_args *a, bool traced, struct reply *out)
 {
-    if (is_answered(a)) {
-        if (traced)
-            trace_put_lines(out, BYTES("it is of no group: this node answers it\n"),
-                            (struct bytes){0});
-        reply_array(out, a->count - 3);
-        for (uint32_t i = 3; i < a->count; i++)
-            buf_append(out->out, a->v[i].data + 1, a->v[i].size - 1);
-        return;
+    if (traced)
+        trace_put_lines(out, BYTES("it is of no group: this node answers it\n"), (struct bytes){0});
+    reply_array(out, a->count - 3);
+    for (uint32_t i = 3; i < a->count; i++)
+        buf_append(out->out, a->v[i].data + 1, a->v[i].size - 1);
+}
+
+/* If it would leave its client in another database, what comes behind it must wait to hear whether
+ * it was done: so it goes as a transaction over groups does. */
+static void exec_send(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                      struct course dbs, bool traced, struct reply *out)
+{
+    int32_t slot;
+    c->db = dbs.first;
+    if (dbs.last == dbs.before) {
+        dispatch_keyed(c, cmd, a, traced, out);
+    } else if (route_group(c, cmd, a, &slot, out) || slot == SLOT_SEVERAL) {
+        txn_begin(c, cmd, a, traced);
+        c->barrier->selects = true;
+        c->barrier->selected = dbs.last;
     }
-    if (whole->count > a->count)
-        dispatch_keyed(c, command_named("synod|once"), whole, traced, out);
-    else
-        dispatch_keyed(c, exec_named(flags), a, traced, out);
+    c->db = dbs.before;
+}
+
+void multi_selected(struct request *r)
+{
+    struct client *c = r->client;
+    struct outcome got = request_outcome(r), lines = got;
+    bool traced = c->last_command->kind == CMD_IS_TRACE;
+    for (struct outcome item; traced && outcome_next(&lines, &item);) got = item;
+    if (got.type == OUTCOME_ARRAY) c->db = r->selected;
+    if (got.status == OUTCOME_UNKNOWN) c->closing = true; /* it cannot know where it is */
 }
 
 void multi_end_exec(struct client *c, bool traced, struct bytes token, struct reply *out)
@@ -192,14 +223,20 @@ void multi_end_exec(struct client *c, bool traced, struct bytes token, struct re
     struct cmd_args a = {all.v + head, 3 + whole.count};
     struct buf *own = mem_zalloc((whole.count + 1) * sizeof *own);
     struct reader r = reader_of(buf_bytes(&whole.items));
+    struct course dbs = {false, c->db, c->db, c->db};
     if (head) all.v[0] = BYTES("SYNOD"), all.v[1] = BYTES("ONCE"), all.v[2] = token;
     a.v[0] = BYTES("SYNOD"), a.v[1] = BYTES("EXEC"), a.v[2] = buf_bytes(&whole.watches);
     for (uint32_t i = 0; i < whole.count; i++) {
         a.v[3 + i] = reader_blob(&r);
-        item_answer(c, &a.v[3 + i], &own[i]);
+        item_answer(c, &a.v[3 + i], &own[i], &dbs);
     }
     /* A replica that does not lead cannot know what is watched: not for READONLY connections. */
-    exec_send(c, whole.watches.size ? whole.flags | CMD_WRITE : whole.flags, &all, &a, traced, out);
+    uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
+    if (is_answered(&a))
+        exec_answer(&a, traced, out);
+    else
+        exec_send(c, head ? command_named("synod|once") : exec_named(flags), &all, dbs, traced,
+                  out);
     for (uint32_t i = 0; i < whole.count; i++) buf_deinit(&own[i]);
     mem_free(own);
     mem_free(all.v);

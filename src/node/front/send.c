@@ -106,7 +106,7 @@ static bool answer_stale(struct client *c, const struct command *cmd, const stru
     if (!client_may_read(c, g) || !txn_may_read(g, cmd, a)) return false;
     /* Its leader may hold for a cut what is here already. */
     if (c->node->now < g->stale_after && !MUTANT(MUTANT_CUT_STALE)) return false;
-    if (!seat_run_stale(g, cmd, a, c->version, &c->held)) return false;
+    if (!seat_run_stale(g, cmd, a, c->version, c->db, &c->held)) return false;
     c->node->stats.reads_stale++;
     client_answer(c, HOLD_NONE, before);
     return true;
@@ -150,8 +150,8 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         return;
     }
     if (cmd->flags & CMD_WRITE) client_wrote(c, g->id);
-    switch (seat_run(g, cmd, a, (struct run_options){c->version, false, REPLY_MAX, NULL}, &c->held,
-                     &hold)) {
+    switch (seat_run(g, cmd, a, (struct run_options){c->version, c->db, false, REPLY_MAX, NULL},
+                     &c->held, &hold)) {
     case RAN_DONE:
         if (n->view.notices.size)
             answer_with_notices(make_request(c, cmd, a, g, slot), hold, before);

@@ -33,8 +33,7 @@ static void get_always(struct node *n, struct buf *out)
 
 static void get_databases(struct node *n, struct buf *out)
 {
-    (void)n;
-    buf_append_bytes(out, BYTES("1"));
+    buf_printf(out, "%u", node_databases(n));
 }
 
 static void get_maxmemory(struct node *n, struct buf *out)

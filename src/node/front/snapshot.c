@@ -248,6 +248,8 @@ struct scan {
     struct scan_options options;
     bool values, dumps, part; /* part: of the value of one key */
     struct dump_part of_value;
+    bool lists; /* no keys, but the databases that have some: */
+    uint64_t dbs;
     uint64_t place;
     enum snapshot_result result;
     struct buf records;
@@ -275,6 +277,10 @@ static bool scan_wants(void *ctx, struct bytes key, uint8_t type)
 static void scan_run(void *ctx)
 {
     struct scan *s = ctx;
+    if (s->lists) {
+        s->result = snapshot_databases(s->stream, &s->dbs);
+        return;
+    }
     if (s->part) {
         s->result = snapshot_part(s->stream, s->r->args.v[4], &s->of_value, &s->records);
         return;
@@ -338,6 +344,12 @@ static void put_part(const struct scan *s, struct reply *out)
     reply_bulk(out, buf_bytes(&s->records));
 }
 
+static void put_databases(uint64_t dbs, struct reply *out)
+{
+    reply_array(out, (size_t)__builtin_popcountll(dbs));
+    for (; dbs; dbs &= dbs - 1) reply_i64(out, __builtin_ctzll(dbs));
+}
+
 static void put_dump(struct reader *r, struct reply *out)
 {
     struct cut_dump d;
@@ -354,6 +366,7 @@ static void put_records(const struct scan *s, struct reply *out)
     struct reply to = {&items, out->version};
     struct cut_record rec;
     size_t count = 0;
+    if (s->lists) return put_databases(s->dbs, out);
     if (s->part) return put_part(s, out);
     for (; s->dumps && reader_left(&r); count += 3) put_dump(&r, &to);
     for (; cut_record_next(&r, !s->values, &rec); count += s->values ? 3 : 1)
@@ -393,6 +406,7 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, const char *e
         return;
     }
     s->stream = stream;
+    snapshot_select(stream, s->r->db);
     s->work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
     io_work(s->node->io, &s->work);
 }
@@ -454,6 +468,17 @@ static void part(struct local *l)
     snapshot_open(s->node, cut, lo, hi, scan_opened, s);
 }
 
+static void databases(struct local *l)
+{
+    uint64_t cut;
+    uint16_t lo, hi;
+    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
+    struct scan *s = mem_zalloc(sizeof *s);
+    *s = (struct scan){.node = l->n, .r = parent(l->c, l->cmd, l->a), .lists = true};
+    list_push(&s->node->scans, &s->link);
+    snapshot_open(s->node, cut, lo, hi, scan_opened, s);
+}
+
 /* ---- the command ---- */
 
 static void create(struct local *l)
@@ -473,8 +498,7 @@ static void drop(struct local *l)
 }
 
 const struct local_row snapshot_locals[] = {
-    {"snapshot|create", create}, {"snapshot|drop", drop},
-    {"snapshot|info", info},     {"snapshot|list", list},
-    {"snapshot|part", part},     {"snapshot|scan", scan},
-    {"snapshot|splits", splits}, {0},
+    {"snapshot|create", create}, {"snapshot|databases", databases}, {"snapshot|drop", drop},
+    {"snapshot|info", info},     {"snapshot|list", list},           {"snapshot|part", part},
+    {"snapshot|scan", scan},     {"snapshot|splits", splits},       {0},
 };

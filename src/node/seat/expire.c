@@ -10,17 +10,18 @@
 static bool touch(void *ctx, struct view *v, struct bytes row)
 {
     const struct group *g = ctx;
-    struct bytes key = keys_user(row, KEYS_EXPIRY_HEAD);
+    struct keys_due due = keys_due_of(row);
     struct object o;
-    if (row.data[2] == KEYS_ONCE_EXPIRY || row.data[2] == KEYS_AHEAD) {
-        (row.data[2] == KEYS_AHEAD ? content_ahead_expire : once_expire)(v, row);
+    if (due.kind == KEYS_ONCE_EXPIRY || due.kind == KEYS_AHEAD) {
+        (due.kind == KEYS_AHEAD ? content_ahead_expire : once_expire)(v, row);
         return true;
     }
-    if (locks_bar(&g->locks, key, LOCK_EXCLUSIVE)) return false;
-    if (row.data[2] == KEYS_FIELDS)
+    if (locks_bar(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
+    v->db = due.db;
+    if (due.kind == KEYS_FIELDS)
         fields_sweep_row(v, row);
     else
-        (void)object_get(v, key, &o);
+        (void)object_get(v, due.key, &o);
     g->node->stats.expired += v->expired;
     v->expired = 0;
     return true;

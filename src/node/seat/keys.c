@@ -16,9 +16,11 @@ void seat_wake_all(struct group *g)
     if (g->waits.count) waits_written_all(&g->waits, g->node->seat->wake, NULL);
 }
 
+/* In each database that the evaluation wrote to: nearly always that is one. */
 void seat_wrote_key(struct group *g, struct bytes key)
 {
-    if (watch_any(&g->watch)) watch_written(&g->watch, key);
+    uint64_t dbs = watch_any(&g->watch) ? g->node->view.dbs_written : 0;
+    for (; dbs; dbs &= dbs - 1) watch_written(&g->watch, (uint8_t)__builtin_ctzll(dbs), key);
     seat_wake(g, key);
 }
 

@@ -65,6 +65,7 @@ static void run_command(void *ctx, struct view *v)
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
     v->level = node_level(r->group->node);
     v->audience = r->group->node->audience;
+    v->databases = node_databases(r->group->node);
     v->touch = touch;
     v->touch_ctx = r;
     if (seat_may_read_away(r->command))
@@ -160,7 +161,8 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     struct reply reply = {out, o.version};
     struct run run = {cmd, a, reply, g, o.room, .leads = true, .ahead = o.ahead};
     bool sees_all = cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE;
-    struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd)};
+    struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd),
+                              .db = o.db};
     size_t before = out->size;
     uint64_t saw;
 
@@ -202,11 +204,11 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
 }
 
 bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    uint8_t version, struct buf *out)
+                    uint8_t version, uint8_t db, struct buf *out)
 {
     struct node *n = g->node;
     struct run run = {cmd, a, {out, version}, g, REPLY_MAX, .leads = false};
-    struct shard_task task = {.run = run_command, .ctx = &run};
+    struct shard_task task = {.run = run_command, .ctx = &run, .db = db};
     size_t before = out->size;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
     if (result == SHARD_DONE && !n->view.notices.size) return true;

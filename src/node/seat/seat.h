@@ -179,7 +179,8 @@ enum ran {
 };
 struct run_options {
     uint8_t version; /* RESP */
-    bool block;      /* read the disk rather than miss */
+    uint8_t db;
+    bool block; /* read the disk rather than miss */
     size_t room;
     struct content_ahead *ahead; /* what is written of it already, or NULL */
 };
@@ -188,7 +189,7 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
 /* Reads what is applied here, at a replica that does not lead. False: it would take the disk;
  * nothing was appended. */
 bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    uint8_t version, struct buf *out);
+                    uint8_t version, uint8_t db, struct buf *out);
 /* Why the view refused; effects_max: bytes. */
 void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_max);
 void seat_reply_failed(struct reply *out); /* the engine did */

@@ -51,7 +51,8 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     }
     group_busy(g);
     if (g->locks.newest > g->node->txn_clock) g->node->txn_clock = g->locks.newest;
-    if (cmd->flags & CMD_WALK) return may_walk(g, came);
+    bool only_counts = cmd->spread == CMD_SPREAD_FLUSH && tally_is_mixed(&g->shard->tally);
+    if (cmd->flags & CMD_WALK || only_counts) return may_walk(g, came);
     bool may = txn_admits(&g->locks, cmd, a, g->node->now);
     if (!may && cmd->spread != CMD_SPREAD_NONE) (void)txn_quiet(g); /* FLUSHALL: all keys */
     return may;

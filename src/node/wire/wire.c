@@ -4,6 +4,7 @@
 #include "ring/slot.h"
 #include "paxos/msg.h"
 #include "redis/resp.h"
+#include "shard/keys.h"
 
 #define WITH_NOTICES 0x80 /* in a reply's status */
 
@@ -420,7 +421,9 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     buf_varint(rows, c->id);
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
-    buf_u8(rows, (uint8_t)(c->version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0)));
+    buf_u8(rows, (uint8_t)(c->version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
+                           (c->db ? 0x20 : 0)));
+    if (c->db) buf_u8(rows, c->db);
     if (c->slot_hi) buf_u16(rows, c->slot_lo), buf_u16(rows, c->slot_hi);
     buf_varint(rows, c->room);
     buf_varint(rows, c->args.count);
@@ -442,7 +445,9 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     c->version = reader_u8(r);
     c->traced = (c->version & 0x80) != 0;
     bool ranged = (c->version & 0x40) != 0;
-    c->version &= 0x3f;
+    c->db = c->version & 0x20 ? reader_u8(r) : 0;
+    if (c->db >= KEYS_DATABASES) return false;
+    c->version &= 0x1f;
     c->slot_lo = ranged ? reader_u16(r) : 0;
     c->slot_hi = ranged ? reader_u16(r) : 0;
     if (c->slot_hi > SLOT_COUNT || (ranged && c->slot_lo >= c->slot_hi)) return false;

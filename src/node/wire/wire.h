@@ -106,6 +106,7 @@ struct wire_command {
     uint16_t slot_lo,
         slot_hi;     /* a part of a command for all slots: [slot_lo, slot_hi); else 0, 0 */
     uint8_t version; /* RESP */
+    uint8_t db;
     bool traced;
     uint64_t room;        /* bytes that the sender can take for the reply */
     struct value *memory; /* sending: that the last argument lies in, or NULL */
