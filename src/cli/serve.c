@@ -279,6 +279,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .bind_peer = s->bind_peer,
                                  .secret = bytes_of(s->secret, s->secret_size),
                                  .password = o->password,
+                                 .clients_stay = o->clients_stay,
                                  .hold_level = o->hold_level,
                                  .protected_mode = o->protected_mode,
                                  .http = o->http,

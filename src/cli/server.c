@@ -131,6 +131,8 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
          .help = "with --join: hold votes and a log, and no data"},
         {"hold-level", OPTION_FLAG, &o->hold_level,
          .help = "in an upgrade: use nothing new yet, so that the version before can come back"},
+        {"clients-stay", OPTION_FLAG, &o->clients_stay,
+         .help = "send no client to another node before a stop: they could not reach it"},
         {"restored", OPTION_FLAG, &o->restored,
          .help = "the disks of all nodes were set back; what they have is what counts"},
         {"groups", OPTION_NUMBER, &groups, 1, 16384, .value = "N",

@@ -45,7 +45,7 @@ struct server_options {
     enum server_log_level log_level;
     const char *fault; /* for tests: a fault of the host (host/host.h); NULL: none */
     const char *password, *secret_file; /* NULL: none */
-    bool protected_mode, hold_level;
+    bool protected_mode, hold_level, clients_stay;
     bool witness;  /* with join: votes and a log, no data */
     bool restored; /* the disks of all nodes were set back to copies: no node is refused for it */
     uint8_t databases; /* 0: as many as usual */

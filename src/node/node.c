@@ -244,9 +244,7 @@ void node_free(struct node *n)
     if (n->peer_listener) io_unlisten(n->io, n->peer_listener);
     while (!list_empty(&n->clients)) {
         struct client *c = LIST_OF(n->clients.next, struct client, link);
-        struct io_conn *conn = c->conn;
-        client_end(c);
-        io_conn_close(conn, false);
+        client_hang_up(c, false);
     }
     txn_free_all(n);
     cuts_free_all(n);
@@ -298,18 +296,4 @@ bool node_wants_stop(const struct node *n)
 bool node_wants_restart(const struct node *n)
 {
     return n->restart_asked && !n->shutdown_asked;
-}
-
-bool node_stop(struct node *n)
-{
-    bool leading = false;
-    node_begin(n);
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        struct group *g = n->group[i];
-        if (!n->stopping && g->leading) group_give_away(g);
-        leading |= g->leading && g->config.count > 1;
-    }
-    if (!n->stopping) n->stop_at = n->now + 2000 * MS;
-    n->stopping = true;
-    return !leading || n->now > n->stop_at;
 }

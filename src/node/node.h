@@ -55,6 +55,7 @@ struct node_config {
     bool redirect;     /* answer -MOVED for keys that are led elsewhere, instead of forwarding */
     struct bytes secret; /* that nodes prove to each other; borrowed until node_free; empty: none */
     const char *password; /* of clients (requirepass); may be NULL */
+    bool clients_stay;    /* none is told the address of another node to move to */
     bool
         hold_level; /* it says that it can no more than the version before, so that can come back */
     bool protected_mode;        /* without a password only clients on this machine are served */
@@ -137,8 +138,10 @@ bool node_survivors(struct io *io, struct engine *e, struct node_survivor **out,
  * and others are made of it. 0 or a negative errno. */
 int node_recover(struct io *io, struct engine *e, const struct node_survivor *s, int64_t now_ms);
 
-/* Begins an orderly stop: resigns leaderships, flushes, stops accepting; true once done (poll it
- * each turn). */
+/* Hands its leaderships over, and asks for none. */
+void node_resign(struct node *n);
+/* An orderly stop: resigns, sends clients away, answers what it has read. True once done, within
+ * some seconds (poll it each turn). */
 bool node_stop(struct node *n);
 
 /* A client asked for SHUTDOWN. */

@@ -282,7 +282,7 @@ void cluster_settle(struct cluster *c)
 void cluster_resign(struct cluster *c, uint32_t node)
 {
     world_enter(c->w, node);
-    (void)node_stop(c->member[node].node);
+    node_resign(c->member[node].node);
     world_leave(c->w, node);
 }
 

@@ -26,6 +26,9 @@ enum client_reply_mode {
     CLIENT_REPLY_SKIP
 };
 
+/* When its node goes away (leave.c). ALONE: it wants no address. */
+enum client_moves { CLIENT_STAYS, CLIENT_MOVES, CLIENT_MOVES_ALONE, CLIENT_TOLD };
+
 /* What a READONLY client may have seen of a group, or written there (client.c). */
 struct seen {
     uint64_t upto;  /* a replica that has applied that has all of it; */
@@ -53,9 +56,10 @@ struct client {
     uint64_t async_epoch;    /* leader_epoch when the oldest of them was made */
     struct request *barrier; /* nothing is parsed before it is done */
     bool paused, closing;    /* closing: after the answers left */
+    bool in_doubt;           /* it is closed in the place of its next answer */
     size_t unread;           /* bytes that waited for it to read, at the last look */
     uint64_t moved_at;       /* when it was last seen that it reads, or need not */
-    uint8_t reply_mode;
+    uint8_t reply_mode, moves;
     bool readonly, no_evict, no_touch;
     bool known;          /* it gave the password, or came when there was none */
     bool held_back;      /* its next command waits, for CLIENT PAUSE */

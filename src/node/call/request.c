@@ -340,14 +340,12 @@ void request_status(struct request *r, enum wire_status status)
         wait_again(r);
         return;
     }
-    if (status == WIRE_UNKNOWN)
-        r->node->stats.unknown++;
-    else
-        r->node->stats.not_done++;
+    r->node->stats.not_done += status != WIRE_UNKNOWN;
     buf_clear(&r->reply);
     reply_error(&(struct reply){&r->reply, r->version},
                 status == WIRE_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
-    r->refused = status != WIRE_UNKNOWN;
+    r->unknown = status == WIRE_UNKNOWN;
+    r->refused = !r->unknown;
     request_done(r);
 }
 

@@ -32,6 +32,7 @@ struct request {
     bool sent;    /* others of its client may have been done since: it was forwarded, or kept */
     bool failed;  /* of a parent: the reply is settled */
     bool refused; /* its reply says that nothing was done */
+    bool unknown; /* ... or that nobody knows */
     bool doubt;   /* it has a token, and an earlier try of it may have been done */
     bool mapped;  /* in node->requests_by_id */
     bool rests;   /* in node->resting */

@@ -397,10 +397,12 @@ static void on_answered(struct transaction *t, uint8_t outcome)
         break;
     case TXN_ABORTED: aborted(t); break;
     default:
-        if (request_asks_again(t->r))
+        if (request_asks_again(t->r)) {
             (void)try_again(t);
-        else
+        } else {
+            t->r->unknown = true;
             answer_error(t, TEXT_UNKNOWN);
+        }
     }
 }
 

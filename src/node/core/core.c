@@ -79,7 +79,7 @@ bool ring_is_cluster(const struct node *n)
 bool peer_takes_leaders(const struct node *n, uint16_t other)
 {
     const struct peer *p = n->peers[other];
-    return p && !p->report.slow && !p->report.cut && !p->report.crowded;
+    return p && !p->report.slow && !p->report.cut && !p->report.crowded && !p->report.stops;
 }
 
 int64_t txn_age_ms(const struct node *n, uint64_t start)

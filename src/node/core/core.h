@@ -39,7 +39,7 @@ struct node {
     bool started;       /* node_new succeeded */
     bool restart_asked; /* the store is to be opened anew */
     bool stopping, shutdown_asked;
-    uint64_t stop_at;
+    struct leave leave;
     uint64_t started_at;
     int64_t started_ms;
 

@@ -25,6 +25,11 @@ struct door { /* of the peer port (door.c) */
     uint64_t proofs, warn_at;
 };
 
+struct leave { /* of a node that stops (leave.c) */
+    uint64_t since, look_at, busy_at;
+    uint64_t asked; /* commands of peers, at the last look */
+};
+
 struct append_mark { /* which of a group's appends a log record was */
     uint64_t log_lsn, lsn;
     uint64_t position; /* of an entry; 0: something else */

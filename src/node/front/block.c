@@ -436,13 +436,7 @@ bool block_begins(struct request *r)
     if (b) widen(b);
     bool waits = !r->traced && !c->session && await_time(r->command, &r->args, &ms);
     if (!waits || (b && b->over)) return false;
-    if (request_outcome(r).status == OUTCOME_UNKNOWN) {
-        /* It may have taken something. Who waits for jobs often ends of an error, and comes again
-         * after its connection was closed. */
-        buf_clear(&r->reply);
-        c->closing = true;
-        return false;
-    }
+    if (r->unknown) return false; /* it may have taken something */
     if (is_put_off(r)) {
         whole = false;
     } else {

@@ -36,6 +36,15 @@ static void request_finish(struct client *c, struct request *r, struct buf *out,
     request_free(r);
 }
 
+/* Nobody knows whether it was done. Job libraries take any error of a script, a transaction or a
+ * pop for a failed job, or end of it; a closed connection, which says as little, they can bear. */
+static bool hangs_up(struct client *c, const struct answer *a)
+{
+    const struct command *cmd = a->command;
+    c->in_doubt = cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_EXEC || cmd->awaits;
+    return c->in_doubt;
+}
+
 /* Moves the first answer to the connection, if it may leave. */
 static bool answer_send(struct client *c)
 {
@@ -46,6 +55,8 @@ static bool answer_send(struct client *c)
 
     if (a->request) {
         if (a->request->state != REQUEST_DONE) return false;
+        c->node->stats.unknown += a->request->unknown;
+        if (a->request->unknown && hangs_up(c, a)) return false;
         usage_note(c, a, buf_bytes(&a->request->reply));
         request_finish(c, a->request, out, a->silent);
     } else {
@@ -53,13 +64,14 @@ static bool answer_send(struct client *c)
         if (state == HOLD_WAIT && c->node->now < a->began + ANSWER_DEADLINE) return false;
         /* Nobody waits for ever, not even where the log cannot be written and nobody else can. */
         if (state == HOLD_WAIT) state = a->hold.read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
+        c->node->stats.unknown += state == HOLD_UNKNOWN;
+        if (state == HOLD_UNKNOWN && hangs_up(c, a)) return false;
         usage_note(c, a, bytes_of(c->held.data + c->held_at, a->size));
         if (state == HOLD_READY)
             buf_append(out, c->held.data + c->held_at, a->size);
         else if (!a->silent)
             reply_error(&err, state == HOLD_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
         if (state == HOLD_NOT_DONE) c->node->stats.not_done++;
-        if (state == HOLD_UNKNOWN) c->node->stats.unknown++;
     }
     c->held_at += a->size;
     c->said_at += a->said_size;
@@ -80,10 +92,8 @@ void client_release(struct client *c)
     buf_drop_taken(&c->held, &c->held_at);
     buf_drop_taken(&c->said, &c->said_at);
     if (c->answer_count == 0 || block_waits(client_first_request(c))) list_remove(&c->waiting);
-    if (c->closing && c->answer_count == 0) {
-        struct io_conn *conn = c->conn;
-        client_end(c);
-        io_conn_close(conn, true);
+    if (c->in_doubt || (c->closing && c->answer_count == 0)) {
+        client_hang_up(c, true);
         return;
     }
     client_pause(c);
@@ -127,7 +137,7 @@ static void client_opened(void *ctx, struct io_conn *conn)
     io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
 }
 
-void client_end(struct client *c)
+static void client_end(struct client *c)
 {
     struct node *n = c->node;
     request_client_gone(n, c);
@@ -148,6 +158,13 @@ void client_end(struct client *c)
     mem_free(c->written);
     mem_free(c->seen);
     mem_free(c);
+}
+
+void client_hang_up(struct client *c, bool flush)
+{
+    struct io_conn *conn = c->conn;
+    client_end(c);
+    io_conn_close(conn, flush);
 }
 
 static void last_error(struct client *c, const char *kind, const char *text)
@@ -231,8 +248,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     io_conn_set_keep(conn, auth_is_stranger(c) ? 0 : CLIENT_ASKED_MAX);
     if (c->closing &&
         c->answer_count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
-        client_end(c);
-        io_conn_close(conn, true);
+        client_hang_up(c, true);
         return in.size;
     }
     client_pause(c);
@@ -285,8 +301,7 @@ static void close_stuck(struct client *c)
     reply_error(&(struct reply){io_conn_out(conn), c->version},
                 "ERR closed: too many requests were sent before any reply was read");
     n->stats.stuck++;
-    client_end(c);
-    io_conn_close(conn, true);
+    client_hang_up(c, true);
 }
 
 static void close_slow(struct client *c)
@@ -296,8 +311,7 @@ static void close_slow(struct client *c)
              (unsigned long long)c->id, conn->peer,
              (io_conn_backlog(conn) + c->held.size - c->held_at) >> 10);
     c->node->stats.stuck++;
-    client_end(c);
-    io_conn_close(conn, false);
+    client_hang_up(c, false);
 }
 
 /* CONFIG SET timeout: it asks for nothing, and waits for nothing. */
@@ -306,13 +320,6 @@ static bool is_idle(const struct client *c)
     uint64_t most = c->node->idle_ns;
     return most && !c->answer_count && !c->session && !c->stalled && !c->listener &&
            c->node->now - c->active_at > most;
-}
-
-static void close_idle(struct client *c)
-{
-    struct io_conn *conn = c->conn;
-    client_end(c);
-    io_conn_close(conn, true);
 }
 
 /* Thousands may wait for a key; of them only the end is of interest. */
@@ -327,6 +334,7 @@ void clients_slow(struct node *n)
     clients_go_on(n);
     if (n->now < n->clients_at) return;
     n->clients_at = n->now + CLIENTS_LOOK_EVERY;
+    if (n->ring_node[n->identity.node].state == RING_NODE_DRAINING) (void)leave_tell(n);
     for (struct list *l = n->clients.next; l != &n->clients; l = next) {
         next = l->next;
         struct client *c = LIST_OF(l, struct client, link);
@@ -335,7 +343,7 @@ void clients_slow(struct node *n)
         else if (c->listener && c->listener->too_slow)
             close_slow(c);
         else if (is_idle(c))
-            close_idle(c);
+            client_hang_up(c, true);
         else if (c->paused && (!block_waits(c->barrier) || is_turn_of(c)))
             io_conn_pause(c->conn, true); /* there may be room to read on */
     }

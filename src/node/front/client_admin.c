@@ -255,9 +255,7 @@ static void local_client_kill(struct local *l)
             c->closing = true;
             continue;
         }
-        struct io_conn *conn = c->conn;
-        client_end(c);
-        io_conn_close(conn, false);
+        client_hang_up(c, false);
     }
     if (l->a->count > 3)
         reply_i64(l->out, killed);

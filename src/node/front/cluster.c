@@ -123,20 +123,26 @@ static void reply_place(struct node *n, uint16_t id, struct reply *out)
     reply_array(out, 0);
 }
 
+/* Clients stay with a node for as long as the map names it. */
+static bool is_follower(const struct group *g, int m)
+{
+    const struct paxos_member *it = &g->config.member[m];
+    return it->node != group_master(g) && it->role == PAXOS_VOTER &&
+           ring_node_heard(g->node, it->node);
+}
+
 /* One entry of CLUSTER SLOTS: the leader, and (`replicas`) who follows it. */
 static void reply_range(struct reply *out, struct group *g, int lo, int hi, bool replicas)
 {
     uint16_t leader = group_master(g);
     size_t others = 0;
-    for (int m = 0; replicas && m < g->config.count; m++)
-        others += g->config.member[m].node != leader && g->config.member[m].role == PAXOS_VOTER;
+    for (int m = 0; replicas && m < g->config.count; m++) others += is_follower(g, m);
     reply_array(out, 3 + others);
     reply_i64(out, lo);
     reply_i64(out, hi);
     reply_place(g->node, leader, out);
     for (int m = 0; others && m < g->config.count; m++)
-        if (g->config.member[m].node != leader && g->config.member[m].role == PAXOS_VOTER)
-            reply_place(g->node, g->config.member[m].node, out);
+        if (is_follower(g, m)) reply_place(g->node, g->config.member[m].node, out);
 }
 
 /* A node leads some groups and follows in others, but redis-py takes it for what it is in the first

@@ -44,9 +44,9 @@ bool block_waits(const struct request *r);
 
 /* ---- client.c ---- */
 extern const struct io_handler client_handler;
-void client_end(struct client *c);
-void clients_slow(struct node *n);     /* closes those that will never read */
-void client_release(struct client *c); /* sends what may leave */
+void client_hang_up(struct client *c, bool flush); /* flush: what its connection has is sent first */
+void clients_slow(struct node *n);               /* closes those that will never read */
+void client_release(struct client *c);           /* sends what may leave */
 struct client *client_by_id(struct node *n, uint64_t id);
 /* False: there is no such database, `out` has the error, and the connection ends behind it. */
 bool client_may_select(struct client *c, int64_t db, struct reply *out);
@@ -68,6 +68,10 @@ uint64_t info_memory_bytes(struct node *n); /* resident; 0: not known */
 void job_calls_slow(struct node *n);
 void job_calls_free(struct node *n);
 
+/* ---- leave.c ---- */
+/* Tells clients to move. Returns how many that were told are still here. */
+uint32_t leave_tell(struct node *n);
+
 /* ---- local.c ---- */
 /* Commands answered by the node itself: in `out`, or by a request that it adds. */
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -75,6 +79,7 @@ void local_command(struct client *c, const struct command *cmd, const struct cmd
 void locals_init(struct node *n);
 
 /* ---- multi.c ---- */
+bool multi_any(const struct client *c); /* it queues, or watches */
 void multi_free(struct client *c);
 int64_t multi_count(const struct client *c); /* commands queued; -1: not in a transaction */
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,

@@ -59,6 +59,7 @@ static void local_reset(struct local *l)
     c->name[0] = 0;
     c->known = !l->n->password.size;
     c->readonly = c->no_evict = c->no_touch = false;
+    c->moves = CLIENT_STAYS;
     multi_free(c);
     listener_free(c);
     session_free(c);
@@ -586,7 +587,7 @@ static void bind_help(void *ctx, const struct command *cmd)
 void locals_init(struct node *n)
 {
     const struct local_row *all[] = {locals,     client_locals, cluster_locals, config_locals,
-                                     job_locals, pubsub_locals, snapshot_locals};
+                                     job_locals, leave_locals,  pubsub_locals,  snapshot_locals};
     n->locals = mem_zalloc(command_rows() * sizeof *n->locals);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_row *row = all[i]; row->name; row++) bind_row(n, row->name, row);

@@ -45,6 +45,6 @@ struct local_row {
     const char *text; /* ... or this */
 };
 extern const struct local_row client_locals[], cluster_locals[], config_locals[], job_locals[],
-    pubsub_locals[], snapshot_locals[];
+    leave_locals[], pubsub_locals[], snapshot_locals[];
 
 #endif

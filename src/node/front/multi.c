@@ -35,6 +35,11 @@ uint32_t multi_flags(const struct client *c)
     return c->multi && c->multi->on ? c->multi->flags : 0;
 }
 
+bool multi_any(const struct client *c)
+{
+    return c->multi && (c->multi->on || c->multi->watches.size);
+}
+
 void multi_free(struct client *c)
 {
     if (!c->multi) return;

@@ -23,6 +23,7 @@ void status_report(struct node *n, struct wire_report *r)
     r->slow = n->health.slow.ill;
     r->cut = n->health.cut.ill;
     r->crowded = n->health.crowded.ill;
+    r->stops = n->stopping;
     r->wall_ms = clock_own(&n->clock, (int64_t)(n->now / MS));
     r->hears = n->health.hears;
     r->workers = tasks_slots(n);

@@ -254,13 +254,14 @@ bool wire_get_answer(struct bytes payload, struct lease_answer *a)
 
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
+    uint64_t unfit = r->crowded + 2u * r->stops; /* level 0 takes both for a full disk */
     const uint64_t v[] = {r->leads,     r->keys,       r->disk_bytes,
                           r->log_bytes, r->room_bytes, r->memory_bytes,
                           r->ops_per_s, r->uptime_s,   r->uring,
                           r->epoch,     r->echo,       r->write_us,
                           r->slow,      r->full,       r->cut,
                           r->hears,     r->workers,    r->tasks,
-                          r->pins,      r->crowded,    (uint64_t)r->wall_ms};
+                          r->pins,      unfit,         (uint64_t)r->wall_ms};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
 }
 
@@ -280,7 +281,9 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->workers = reader_varint(in);
     r->tasks = reader_varint(in);
     r->pins = reader_varint(in);
-    r->crowded = reader_varint(in) != 0;
+    uint64_t unfit = reader_varint(in);
+    r->crowded = unfit & 1;
+    r->stops = unfit & 2;
     r->wall_ms = (int64_t)reader_varint(in);
 }
 

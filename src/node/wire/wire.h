@@ -73,7 +73,7 @@ struct wire_report {
     bool uring;
     /* It wants no leaderships: its log device is slow; others hear somebody whom it does not; its
      * disk is full. */
-    bool slow, cut, crowded;
+    bool slow, cut, crowded, stops;
     int64_t wall_ms;   /* as in HELLO */
     uint64_t hears;    /* other nodes */
     bool full;         /* a row follows for every group of which the sender has a replica */

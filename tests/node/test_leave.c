@@ -1,0 +1,94 @@
+/* A node that stops, and its clients. */
+#include "cluster.h"
+
+static void stop(struct cluster *c, uint32_t node, struct client *busy)
+{
+    for (int ms = 0;; ms++) {
+        assert_true(ms < 5000);
+        world_enter(c->w, node);
+        bool done = node_stop(c->member[node].node);
+        world_leave(c->w, node);
+        if (done) break;
+        if (busy && busy->conn) client_say(busy, "INCR a");
+        cluster_run(c, 1);
+    }
+    cluster_kill(c, node);
+    cluster_run(c, 10);
+}
+
+static bool has(const struct client *k, const char *pattern)
+{
+    return bytes_glob(bytes_str(pattern), buf_bytes(&k->got), false);
+}
+
+static struct client *mover(struct cluster *c, const char *then)
+{
+    struct client *k = client_open(c, 0);
+    client_say(k, "HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type external-ip\r\n%s",
+               then);
+    cluster_run(c, 100);
+    return k;
+}
+
+TEST(only_who_asked_and_has_nothing_to_lose_is_told_to_move)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *moves = mover(&c, "PING"), *plain = client_open(&c, 0);
+    struct client *stays[] = {mover(&c, "SELECT 1"),
+                              mover(&c, "SUBSCRIBE c"),
+                              mover(&c, "WATCH a"),
+                              mover(&c, "MULTI"),
+                              mover(&c, "BEGIN"),
+                              mover(&c, "CLIENT MAINT_NOTIFICATIONS OFF"),
+                              plain};
+    client_says(plain, "CLIENT MAINT_NOTIFICATIONS ON", "-ERR notifications are pushed");
+    stop(&c, 0, NULL);
+    assert_true(has(moves, "*>4\r\n$6\r\nMOVING\r\n:*\r\n:2\r\n$*:*"));
+    for (size_t i = 0; i < sizeof stays / sizeof *stays; i++)
+        assert_false(stays[i]->conn || has(stays[i], "*MOVING*"));
+    cluster_deinit(&c);
+}
+
+/* So a client may send again what it has no answer to. */
+TEST(all_that_a_stopping_node_has_done_it_has_answered)
+{
+    for (uint32_t node = 0; node < 3; node++) {
+        struct cluster c;
+        char next[32];
+        cluster_init(&c, 3, 1, 3);
+        struct client *k = client_open(&c, node), *waits = client_open(&c, node);
+        client_say(waits, "BLPOP q 0");
+        for (int i = 0; i < 20; i++) client_say(k, "INCR a"), cluster_run(&c, 1);
+        stop(&c, node, k);
+        int answered = 0;
+        for (size_t i = 0; i < k->got.size; i++) answered += k->got.data[i] == ':';
+        assert_false(answered < 15 || has(k, "*-*") || waits->conn || waits->got.size);
+        assert_true(cluster_leader(&c, 0) < 3);
+        snprintf(next, sizeof next, ":%d\r\n", answered + 1);
+        client_says(client_open(&c, (node + 1) % 3), "INCR a", next);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(doubt_about_a_script_or_exec_closes_the_connection_and_about_others_is_said)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0), node = cluster_other(&c, 0);
+    struct client *plain = client_open(&c, node), *exec = client_open(&c, node),
+                  *script = client_open(&c, node);
+    client_says(exec, "MULTI\r\nINCR a", "+OK\r\n" QUEUED);
+    world_link(c.w, leader, node)->latency_ns = 50 * MILLISECOND;
+    client_say(plain, "INCR a"), client_say(exec, "EXEC");
+    client_say(script, "EVAL \"return redis.call('incr', KEYS[1])\" 1 a");
+    cluster_run(&c, 10);
+    world_block(c.w, leader, node, true);
+    cluster_kill(&c, leader);
+    client_expect(plain, "-UNKNOWN");
+    cluster_run(&c, 100);
+    assert_false(exec->conn || exec->got.size || script->conn || script->got.size);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
