@@ -165,10 +165,12 @@ enum mutant {
     MUTANT_NOTICE_UNDONE = 190,    /* what may not have been done is published */
     MUTANT_SUBSCRIBED_EARLY = 191, /* SUBSCRIBE is answered before other nodes know */
     MUTANT_TOPICS_UNTOLD = 192,    /* a node that comes back is told of changes only */
-    /* numbered databases */
-    MUTANT_DB_RESENT = 200,   /* what is sent again goes to where its client is by now */
-    MUTANT_DB_ONE_LINE = 201, /* who waits for a key stands behind those of other databases */
-    MUTANT_DB_UNTOLD = 202,   /* a transaction does not tell leaders which databases it writes to */
+    MUTANT_EXPIRED_EARLY = 193,    /* an expiry is told before it is chosen */
+    MUTANT_DECREE_EARLY = 194,     /* a change for all nodes is answered before they have it */
+                                   /* numbered databases */
+    MUTANT_DB_RESENT = 200,        /* what is sent again goes to where its client is by now */
+    MUTANT_DB_ONE_LINE = 201,      /* who waits for a key stands behind those of other databases */
+    MUTANT_DB_UNTOLD = 202, /* a transaction does not tell leaders which databases it writes to */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -186,7 +186,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     jobs_init(n);
     list_init(&n->opens);
     list_init(&n->scans);
-    list_init(&n->undumps);
+    list_init(&n->decrees), list_init(&n->undumps);
     n->txn_at = UINT64_MAX;
     view_init(&n->view);
     script_init(n);

@@ -209,7 +209,8 @@ static void groups_turn(struct node *n)
 /* One huge value should not keep its memory here for ever. */
 static void scratch_trim(struct node *n)
 {
-    struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects, &n->view.notices};
+    struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects, &n->view.notices,
+                             &n->view.facts};
     for (size_t i = 0; i < sizeof scratch / sizeof *scratch; i++)
         if (scratch[i]->capacity > SCRATCH_KEEP) buf_deinit(scratch[i]);
 }
@@ -229,6 +230,7 @@ uint64_t node_turn(void *ctx, uint64_t now)
         slow_part(n);
     }
     uint64_t blocked_at = blocks_turn(n);
+    decrees_turn(n);
     txn_turn(n);
     bool more = jobs_turn(n);
     groups_turn(n);

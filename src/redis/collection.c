@@ -71,6 +71,7 @@ void collection_end(struct collection *c)
     if (!c->rows.view->missed && changed) {
         c->o.count = collection_count(c);
         if (c->o.count) elements_write(&c->rows);
+        if (c->was.type && !c->replaces) events_note(c->rows.view, EVENT_WROTE, c->o.key);
         c->o.objid = c->rows.objid;
         write_heads(c);
     }

@@ -563,6 +563,7 @@ static void sweep(struct view *v, struct bytes key, int most)
     if (v->locks && locks_bar(v->locks, key, LOCK_EXCLUSIVE)) return; /* left to whoever has it */
     if (object_get(v, key, &o) == OBJECT_MISSED || o.type != OBJECT_HASH || !o.maps) return;
     fields_begin(&e, v, &o);
+    size_t facts = v->facts.size;
     struct elements *due = &e.maps.map[1];
     for (int i = 0; i < most && is_over(v, due_first(due)); i++) {
         (void)elements_at(due, 0, &p);
@@ -570,7 +571,11 @@ static void sweep(struct view *v, struct bytes key, int most)
         if (!elements_find(&e.maps.map[0], field, &p)) break;
         if (!elements_remove(&e.maps.map[0], p.rank, 1) || !elements_remove(due, 0, 1)) break;
     }
+    uint64_t left = e.maps.map[0].count;
     fields_end(&e);
+    v->facts.size = facts; /* it is not the command's doing */
+    if (left < o.count) events_tell(v, 'h', "hexpired", key);
+    if (!left) events_tell(v, 'g', "del", key);
 }
 
 void fields_sweep(struct view *v, struct bytes key)

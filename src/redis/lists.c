@@ -493,6 +493,7 @@ static void cmd_ltrim(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!args_parse_range(a->v + 2, &r, out) || !list_get(v, a->v[1], &c, out)) return;
     struct elements *e = &c.map[0];
     args_cut_range(&r, e->count);
+    if (c.was.type) events_note(v, EVENT_WROTE, a->v[1]);
     if (r.count == 0) {
         object_delete(v, &c.was);
     } else if (elements_remove(e, r.from + r.count, e->count - r.from - r.count)) {

@@ -155,7 +155,7 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
         if (!c || !(multi_takes(c) || c->kind == CMD_IS_SELECT))
             reply_error(out, ERR_BAD_ITEM);
         else if (command_check_arity(c, &inner, out))
-            c->fn ? c->fn(v, &inner, out) : run_select(v, &inner, out);
+            c->fn ? command_run(c, v, &inner, out) : run_select(v, &inner, out);
     }
     buf_deinit(&storage);
 }

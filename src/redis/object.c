@@ -123,6 +123,14 @@ void object_encode(struct buf *out, const struct object *o, uint64_t objid)
 
 /* ---- reading ---- */
 
+static void expire(struct view *v, const struct object *o)
+{
+    size_t facts = v->facts.size;
+    object_delete(v, o);
+    v->facts.size = facts; /* it is not the command's doing */
+    events_tell(v, 'x', "expired", o->key);
+}
+
 enum object_result object_get(struct view *v, struct bytes key, struct object *o)
 {
     struct scratch s;
@@ -137,7 +145,7 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
 
     if (r == VIEW_MISS) return OBJECT_MISSED;
     v->absent += r == VIEW_ABSENT;
-    if (r == VIEW_ABSENT) return OBJECT_OK;
+    if (r == VIEW_ABSENT) return events_note(v, EVENT_ABSENT, key), OBJECT_OK;
     bool sound = decode_value(value, o);
     ASSERT(sound); /* the engine checks its checksums: what it returns is what we wrote */
     bool there = o->expire_ms < 0 || v->now_ms <= o->expire_ms;
@@ -146,7 +154,8 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     v->absent++;
     v->expired++;
     /* One that a transaction has locked is left to that. */
-    if (!v->locks || !locks_bar(v->locks, key, LOCK_EXCLUSIVE)) object_delete(v, o);
+    if (!v->locks || !locks_bar(v->locks, key, LOCK_EXCLUSIVE)) expire(v, o);
+    events_note(v, EVENT_ABSENT, key);
     *o = (struct object){.slot = o->slot, .key = key, .expire_ms = -1};
     return OBJECT_OK;
 }
@@ -225,6 +234,14 @@ static void put_meta(struct view *v, const struct object *o)
     scratch_deinit(&s, key_size);
 }
 
+static inline void note_put(struct view *v, const struct object *was, int64_t expire_ms)
+{
+    if (!v->events) return;
+    bool expires = expire_ms >= 0 && expire_ms != was->expire_ms;
+    events_add(v, EVENT_WROTE | (was->type ? 0 : EVENT_NEW) | (expires ? EVENT_EXPIRES : 0),
+               was->key);
+}
+
 void object_put_string(struct view *v, const struct object *o, struct bytes value,
                        int64_t expire_ms)
 {
@@ -234,6 +251,7 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     n.expire_ms = expire_ms;
     n.objid = n.count = 0;
 
+    note_put(v, o, expire_ms);
     put_meta(v, &n); /* first: `value` may be borrowed until the next write */
     index_expiry(v, o, o->expire_ms, expire_ms);
     trash_elements(v, o);
@@ -244,6 +262,7 @@ void object_put_collection(struct view *v, const struct object *was, struct obje
 {
     ASSERT(o->type != OBJECT_NONE && (o->type != OBJECT_STRING || o->objid) &&
            o->slot == was->slot);
+    note_put(v, was, o->expire_ms);
     if (o->count == 0) {
         struct object bare = *was;
         bare.objid =
@@ -264,6 +283,7 @@ void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
 {
     int64_t was_ms = o->expire_ms;
     ASSERT(o->type != OBJECT_NONE);
+    events_note(v, expire_ms < 0 ? EVENT_PERSISTS : EVENT_EXPIRES, o->key);
     o->expire_ms = expire_ms;
     put_meta(v, o);
     index_expiry(v, o, was_ms, expire_ms);
@@ -282,4 +302,5 @@ void object_delete(struct view *v, const struct object *o)
     index_expiry(v, o, o->expire_ms, -1);
     trash_elements(v, o);
     view_count(v, o->slot, -1);
+    events_note(v, EVENT_GONE, o->key);
 }

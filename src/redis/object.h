@@ -15,7 +15,7 @@
 #ifndef SYNOD_REDIS_OBJECT_H
 #define SYNOD_REDIS_OBJECT_H
 
-#include "redis/command.h"
+#include "redis/events.h"
 
 enum object_type {
     OBJECT_NONE = 0,

@@ -1,4 +1,5 @@
 #include "redis/once.h"
+#include "redis/events.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mutant.h"
@@ -164,7 +165,7 @@ static void run_and_keep(struct view *v, struct bytes row, const struct command 
     if (nil)
         reply_nil_array(out);
     else
-        c->fn(v, request, out);
+        command_run(c, v, request, out);
     if (v->missed || MUTANT(MUTANT_ONCE_UNKEPT)) return;
     struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
     if (reply.size > ONCE_REPLY_MAX)

@@ -7,6 +7,7 @@
  * group's members, the driver that moves things (node/fleet/driver.c). The others are the
  * operator's. */
 #include "base/mutant.h"
+#include "redis/events.h"
 #include "redis/multi.h"
 #include "redis/once.h"
 #include "redis/ring_rows.h"
@@ -261,6 +262,19 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out);
 
+/* EVENTS letters */
+static void map_events(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct change c;
+    if (!change_begin(&c, v, out)) return;
+    if (a->count != 4 || !c.settings.level || !events_parse(a->v[3], &c.settings.events))
+        return reply_error(out, ERR_SYNTAX);
+    c.settings.epoch++;
+    c.changed = true;
+    change_decree(&c);
+    reply_ok(out);
+}
+
 /* LEVEL n: all nodes can work at it. */
 static void map_level(struct view *v, const struct cmd_args *a, struct reply *out)
 {
@@ -285,7 +299,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"report", map_report}, {"target", map_target}, {"born", map_born},
                 {"leader", map_leader}, {"split", cmd_group},   {"merge", map_merge},
                 {"sealed", map_sealed}, {"open", map_open},     {"merged", map_merged},
-                {"level", map_level}};
+                {"level", map_level},   {"events", map_events}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

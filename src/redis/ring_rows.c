@@ -64,6 +64,13 @@ void change_end(struct change *c)
     row_put(c, &row);
 }
 
+void change_decree(struct change *c)
+{
+    change_end(c);
+    reply_array(c->out, 2);
+    reply_i64(c->out, (int64_t)c->settings.epoch);
+}
+
 bool node_of(struct change *c, int64_t id, struct ring_node *n)
 {
     struct ring_row row;

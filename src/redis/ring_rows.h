@@ -23,6 +23,9 @@ void group_put(struct change *c, const struct ring_group *g);
 /* False: missed, or there is no map yet (answered). */
 bool change_begin(struct change *c, struct view *v, struct reply *out);
 void change_end(struct change *c);
+/* Ends one that all nodes are to have before a client hears of it: answers an array of its epoch
+ * and, which the caller adds, the reply for the client (node/front/decree.c). */
+void change_decree(struct change *c);
 /* The node or group, or an error (answered), or a miss: false. */
 bool node_of(struct change *c, int64_t id, struct ring_node *n);
 bool group_of(struct change *c, int64_t id, struct ring_group *g);

@@ -276,6 +276,7 @@ static void cmd_spop(struct view *v, const struct cmd_args *a, struct reply *out
     } else {
         reply_set(out, count ? e->count : 0);
         if (count) reply_members(e, out);
+        if (count && c.was.type) events_note(v, EVENT_WROTE, a->v[1]);
         if (count && !v->missed) object_delete(v, &c.was);
     }
     collection_end(&c);

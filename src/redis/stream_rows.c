@@ -500,6 +500,7 @@ bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct
 void stream_consumer_put(struct stream *s, const struct stream_group *g, struct stream_consumer *c)
 {
     if (!c->number) {
+        events_note(s->c.rows.view, EVENT_CONSUMER, s->c.o.key);
         c->number = ++s->numbers;
         buf_append_bytes(key_of(s, CONSUMER, g->number), c->name);
         buf_clear(&s->value);

@@ -96,6 +96,7 @@ static uint64_t trim(struct stream *s, const struct trim *t)
     struct elements_place p;
     struct stream_id erased = s->erased;
     uint64_t n = surplus(s, t), kept = 0;
+    if (n) events_note(s->c.rows.view, EVENT_TRIMMED, s->c.o.key);
     if (t->policy == STREAM_KEEPREF) {
         stream_remove(s, 0, n);
         return n;

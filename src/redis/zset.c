@@ -270,6 +270,7 @@ static bool remove_most(struct collection *c, uint64_t from, uint64_t count)
         for (unsigned i = 0; i < COLLECTION_MAPS; i++)
             c->map[i] = (struct elements){.rows = &c->rows};
         c->rows.objid = c->rows.last = 0;
+        events_note(c->rows.view, EVENT_WROTE, c->o.key);
         c->replaces = true;
         ok = zset_fill(c, entries, n);
     }

@@ -40,7 +40,7 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->split_keys);
     buf_varint(out, s->split_ops);
     buf_varint(out, s->merge_keys);
-    if (s->level) buf_u8(out, s->level);
+    if (s->level) buf_u8(out, s->level), buf_u16(out, s->events);
 }
 
 static void node_put(const struct ring_node *n, struct buf *out)
@@ -112,6 +112,7 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     s->split_ops = reader_varint(r);
     s->merge_keys = version > 1 ? reader_varint(r) : 0;
     s->level = reader_left(r) ? reader_u8(r) : 0;
+    s->events = s->level ? reader_u16(r) : 0;
 }
 
 static void node_get(struct reader *r, struct ring_node *n)

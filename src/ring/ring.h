@@ -79,6 +79,7 @@ struct ring_settings {
     uint32_t next_group; /* the lowest group id never given out */
     uint16_t next_node;
     uint8_t level;
+    uint16_t events;     /* notify-keyspace-events (redis/events.h) */
     uint32_t grace_ms;   /* DOWN for longer is GONE */
     uint32_t moves_max;  /* groups that change members at once */
     uint64_t split_keys; /* a group with more keys than this is split; 0: never */

@@ -186,6 +186,7 @@ void shard_free(struct shard *s)
     space_free(s->space);
     buf_deinit(&s->batch);
     buf_deinit(&s->config);
+    buf_deinit(&s->expired);
     tally_deinit(&s->tally);
     mem_free(s->expiry_hint);
     mem_free(s);
@@ -523,6 +524,7 @@ void shard_lost(struct shard *s)
     s->written_high = s->applied;
     tally_forget_pending(&s->tally);
     s->next = s->boundary = s->passed = 0;
+    buf_deinit(&s->expired);
 }
 
 struct source {
@@ -739,6 +741,8 @@ static int expire_slot(struct shard *s, struct view *v, uint16_t slot,
     buf_deinit(&d.keys);
     if (v->missed) return source.failed ? -2 : -1;
     s->expiry_hint[slot - s->slot_lo] = d.next_ms && all ? d.next_ms : 1;
+    buf_append_bytes(&s->expired, buf_bytes(&v->notices));
+    if (v->notices.size) s->expired_at = s->next;
     if (view_wrote(v)) batch_add(s, v);
     return d.more && all;
 }

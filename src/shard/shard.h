@@ -77,6 +77,8 @@ struct shard {
     uint64_t next;         /* position of the open batch */
     uint64_t written_high; /* highest position written to the space: above applied while something
                               is pending */
+    struct buf expired;    /* notices that shard_expire gave rise to, for the owner to take */
+    uint64_t expired_at;   /* ... once this position is applied */
     uint32_t objects;      /* object ids used in the open batch */
     uint64_t boundary; /* position of a split, seal or merge in the batch or proposed; 0: none */
     uint64_t passed;   /* position of the last entry that shard_passed let by; 0: none */

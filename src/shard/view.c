@@ -22,6 +22,7 @@ void view_deinit(struct view *v)
 {
     buf_deinit(&v->effects);
     buf_deinit(&v->notices);
+    buf_deinit(&v->facts);
     buf_deinit(&v->miss_lo);
     buf_deinit(&v->miss_hi);
     mem_free(v->writes);
@@ -60,6 +61,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->ahead = NULL;
     v->touch = NULL;
     v->audience = NULL;
+    v->events = 0;
+    buf_clear(&v->facts);
     buf_clear(&v->notices);
     v->guesses = 0;
     v->hold = NULL;

@@ -124,4 +124,45 @@ TEST(a_subscriber_that_reads_nothing_is_cut_off_alone)
     cluster_deinit(&c);
 }
 
+#define EXPIRED "$22\r\n__keyevent@0__:expired\r\n"
+
+TEST(an_expiry_is_told_once_it_is_chosen)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *k = client_open(&c, leader), *s = client_open(&c, leader);
+    client_says(s, "SUBSCRIBE __keyevent@0__:expired",
+                "*3\r\n$9\r\nsubscribe\r\n" EXPIRED ":1\r\n");
+    client_says(k, "CONFIG SET notify-keyspace-events Ex\r\nSET a 1 PX 50", "+OK\r\n+OK\r\n");
+    client_expect(s, "*3\r\n$7\r\nmessage\r\n" EXPIRED "$1\r\na\r\n");
+    client_says(k, "SET b 1 PX 20", "+OK\r\n");
+    cluster_kill(&c, (leader + 1) % 3), cluster_kill(&c, (leader + 2) % 3);
+    cluster_run(&c, 2000);
+    expect_no_more(s);
+    cluster_deinit(&c);
+}
+
+TEST(which_events_are_told_is_set_for_all_nodes_and_for_good)
+{
+    struct cluster c;
+    const char *get = "CONFIG GET notify*",
+               *got = "*2\r\n$22\r\nnotify-keyspace-events\r\n$2\r\nAK\r\n";
+    cluster_init(&c, 3, 1, 3);
+    uint32_t far = cluster_other(&c, 0);
+    struct client *k = client_open(&c, cluster_leader(&c, 0)), *other = client_open(&c, far);
+    for (uint32_t i = 1; i < 3; i++)
+        world_link(c.w, (far + i) % 3, far)->latency_ns = 40 * MILLISECOND;
+    client_says(k, "CONFIG SET notify-keyspace-events KA", "+OK\r\n");
+    client_says(other, get, got);
+    client_says(k, "MULTI\r\nCONFIG SET notify-keyspace-events E\r\nEXEC",
+                "+OK\r\n" QUEUED "*1\r\n-ERR that is set for the whole");
+    client_says(other, "CONFIG SET notify-keyspace-events Q", "-ERR CONFIG SET failed");
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
+    for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    client_says(client_open(&c, far), get, got);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

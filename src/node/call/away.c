@@ -184,6 +184,7 @@ static void expire(void *ctx, struct view *v)
     struct reader r = reader_of(buf_bytes(&a->view.effects));
     struct effect e;
     struct object o;
+    node_equip(g->node, v);
     while (effects_next(&r, &e) == 1) {
         bool changed = e.op == EFFECT_DEL || e.op == EFFECT_PUT;
         if (!changed || !keys_is_meta(e.key)) continue;
@@ -207,6 +208,7 @@ static bool expired(struct away *a)
     if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), a->seed, &saw) != SHARD_DONE)
         return false;
     if (!view_wrote(&n->view)) return true;
+    request_notices(r, buf_bytes(&n->view.notices));
     a->hold = group_hold(g, saw, true);
     a->hold.upto = g->shard->upto;
     return true;

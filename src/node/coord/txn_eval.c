@@ -2,6 +2,7 @@
  * over rows that the groups' leaders have handed out. What it misses is asked for, and all is
  * evaluated again; what it writes is cut up by group. */
 #include "base/assert.h"
+#include "redis/events.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/coord/txn.h"
@@ -37,7 +38,7 @@ static void run(struct transaction *t, struct view *v, struct reply *out)
     if (t->nil)
         once_nil(v, &a, out);
     else
-        r->command->fn(v, &a, out);
+        command_run(r->command, v, &a, out);
     mem_free(copy);
 }
 
@@ -267,9 +268,7 @@ static void view_run(struct transaction *t, struct view *v)
     v->reply = &t->reply;
     v->reply_max = REPLY_MAX;
     v->scripts = script_engine_runner(t->node->scripts.engine);
-    v->level = node_level(t->node);
-    v->audience = t->node->audience;
-    v->databases = node_databases(t->node);
+    node_equip(t->node, v);
     v->db = t->r->db;
     v->touch = touch;
     v->touch_ctx = t;

@@ -149,6 +149,7 @@ struct node {
     struct list cuts;    /* that are being made here (cut.c) */
     struct list opens;   /* of snapshots: streams that wait until they may be read (pin.c) */
     struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
+    struct list decrees; /* changes of the map that clients wait for (decree.c) */
     struct list undumps; /* payloads of RESTORE that are being read (restore.c) */
     struct tasks *tasks; /* attempts of jobs' tasks here (job_task.c) */
     uint32_t pins;
@@ -184,6 +185,14 @@ static inline uint8_t node_databases(const struct node *n)
 {
     if (node_level(n) < DATABASE_LEVEL) return 1;
     return n->config.databases ? n->config.databases : DATABASE_COUNT;
+}
+/* What a command needs to know of the cluster that it runs in. */
+static inline void node_equip(const struct node *n, struct view *v)
+{
+    v->level = node_level(n);
+    v->databases = node_databases(n);
+    v->audience = n->audience;
+    v->events = n->ring.events;
 }
 void node_log(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void node_fatal(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -44,12 +44,16 @@ bool block_waits(const struct request *r);
 
 /* ---- client.c ---- */
 extern const struct io_handler client_handler;
-void client_hang_up(struct client *c, bool flush); /* flush: what its connection has is sent first */
-void clients_slow(struct node *n);               /* closes those that will never read */
-void client_release(struct client *c);           /* sends what may leave */
+void client_hang_up(struct client *c,
+                    bool flush);       /* flush: what its connection has is sent first */
+void clients_slow(struct node *n);     /* closes those that will never read */
+void client_release(struct client *c); /* sends what may leave */
 struct client *client_by_id(struct node *n, uint64_t id);
 /* False: there is no such database, `out` has the error, and the connection ends behind it. */
 bool client_may_select(struct client *c, int64_t db, struct reply *out);
+
+/* ---- decree.c ---- */
+void decrees_turn(struct node *n);
 
 /* ---- dispatch.c ---- */
 /* c->args is a whole command. False: the client is stalled, and it comes again. */

@@ -47,4 +47,7 @@ struct local_row {
 extern const struct local_row client_locals[], cluster_locals[], config_locals[], job_locals[],
     leave_locals[], pubsub_locals[], snapshot_locals[];
 
+/* Answers by what the map's keeper says to these words, once all nodes have it (decree.c). */
+void decree(struct local *l, struct bytes *word, uint32_t count);
+
 #endif

@@ -1,11 +1,13 @@
 /* CONFIG: what can be seen and changed of a running node. */
 #include "node/front/local.h"
+#include "redis/events.h"
 #include "base/mem.h"
 
 struct setting {
     const char *name;
     void (*get)(struct node *n, struct buf *out);
     bool (*set)(struct node *n, struct bytes value);
+    const char *decree; /* it is the cluster's, under this name: `set` only checks */
 };
 
 static void get_empty(struct node *n, struct buf *out)
@@ -204,6 +206,17 @@ static bool set_protected(struct node *n, struct bytes value)
     return true;
 }
 
+static void get_events(struct node *n, struct buf *out)
+{
+    events_format(n->ring.events, out);
+}
+
+static bool check_events(struct node *n, struct bytes value)
+{
+    (void)n;
+    return events_parse(value, &(uint16_t){0});
+}
+
 static void get_bulk(struct node *n, struct buf *out)
 {
     (void)n;
@@ -222,6 +235,7 @@ static const struct setting settings[] = {
     {"maxmemory", get_maxmemory, NULL},
     {"maxmemory-policy", get_policy, NULL},
     {"node-memory", get_budget, set_budget},
+    {"notify-keyspace-events", get_events, check_events, "events"},
     {"port", get_port, NULL},
     {"protected-mode", get_protected, set_protected},
     {"proto-max-bulk-len", get_bulk, NULL},
@@ -349,6 +363,7 @@ static bool is_already(struct node *n, const struct setting *s, struct bytes val
 
 static void local_config_set(struct local *l)
 {
+    struct bytes decreed[2] = {0};
     if (l->a->count % 2) {
         reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
         return;
@@ -379,8 +394,12 @@ static void local_config_set(struct local *l)
                          size, (const char *)name.data);
             return;
         }
+        if (!s->decree) continue;
+        if (decreed[0].size)
+            return reply_error(l->out, "ERR set what is the whole cluster's one at a time");
+        decreed[0] = bytes_str(s->decree), decreed[1] = l->a->v[i + 1];
     }
-    reply_ok(l->out);
+    decreed[0].size ? decree(l, decreed, 2) : reply_ok(l->out);
 }
 
 static void local_config_rewrite(struct local *l)

@@ -18,6 +18,7 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
     }
     if (locks_bar(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
     v->db = due.db;
+    node_equip(g->node, v);
     if (due.kind == KEYS_FIELDS)
         fields_sweep_row(v, row);
     else
@@ -53,10 +54,21 @@ static void expire_fetch(struct group *g)
     space_fetch(g->shard->space, f);
 }
 
+/* That a key has expired is told once its deletion is applied. */
+static bool all_told(struct group *g)
+{
+    struct shard *s = g->shard;
+    if (!s->expired.size) return true;
+    if (s->applied < s->expired_at && !MUTANT(MUTANT_EXPIRED_EARLY)) return group_busy(g), false;
+    buf_append_bytes(&g->node->notices, buf_bytes(&s->expired));
+    buf_deinit(&s->expired);
+    return true;
+}
+
 void group_expire(struct group *g)
 {
     struct node *n = g->node;
-    if (!g->leading || g->expire_fetching || !group_can_write(g)) return;
+    if (!g->leading || !all_told(g) || g->expire_fetching || !group_can_write(g)) return;
     int64_t now_ms = group_time_ms(g);
     if (now_ms < g->expire_at_ms) return;
     uint64_t before = g->shard->batch.size;

@@ -63,9 +63,7 @@ static void run_command(void *ctx, struct view *v)
     size_t before = r->reply.out->size;
     v->reply_max = before + r->room;
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
-    v->level = node_level(r->group->node);
-    v->audience = r->group->node->audience;
-    v->databases = node_databases(r->group->node);
+    node_equip(r->group->node, v);
     v->touch = touch;
     v->touch_ctx = r;
     if (seat_may_read_away(r->command))
@@ -80,7 +78,7 @@ static void run_command(void *ctx, struct view *v)
         v->leadership = r->group->era_ballot;
     }
     if (r->ahead) content_ahead_open(v, r->ahead);
-    r->command->fn(v, r->args, &r->reply);
+    command_run(r->command, v, r->args, &r->reply);
     content_ahead_close(v);
     r->wanted = seat_reply_wants(v, before);
 }

@@ -1,0 +1,45 @@
+/* Keyspace notifications, as Redis's documentation of `notify-keyspace-events` has them. Objects
+ * note what becomes of keys while a command runs; afterwards that is told, in the command's name,
+ * as notices (redis/notice.h). So commands know next to nothing of it, and a new one has its event
+ * by itself. */
+#ifndef SYNOD_REDIS_EVENTS_H
+#define SYNOD_REDIS_EVENTS_H
+
+#include "redis/command.h"
+
+#define EVENTS_LEVEL 1 /* of the cluster */
+
+enum event_fact {
+    EVENT_WROTE = 1 << 0,
+    EVENT_NEW = 1 << 1,
+    EVENT_GONE = 1 << 2,
+    EVENT_EXPIRES = 1 << 3,
+    EVENT_PERSISTS = 1 << 4,
+    EVENT_ABSENT = 1 << 5,   /* it was looked for */
+    EVENT_TRIMMED = 1 << 6,  /* a stream */
+    EVENT_CONSUMER = 1 << 7, /* ... has a new one */
+};
+
+/* The setting's letters as bits, which a view has in `events`. False: there is no such letter. */
+bool events_parse(struct bytes letters, uint16_t *events);
+void events_format(uint16_t events, struct buf *out);
+
+/* Tells of one at once, if its class, a letter, is on and somebody listens. */
+void events_tell(struct view *v, char class, const char *name, struct bytes key);
+void events_add(struct view *v, unsigned facts, struct bytes key);
+void events_run(const struct command *c, struct view *v, const struct cmd_args *a,
+                struct reply *out);
+
+static inline void events_note(struct view *v, unsigned facts, struct bytes key)
+{
+    if (v->events) events_add(v, facts, key);
+}
+
+/* How a command that a client or a script has named is run. */
+static inline void command_run(const struct command *c, struct view *v, const struct cmd_args *a,
+                               struct reply *out)
+{
+    v->events ? events_run(c, v, a, out) : c->fn(v, a, out);
+}
+
+#endif

@@ -1,0 +1,54 @@
+#!/usr/bin/env python3
+"""Keyspace notifications: random commands of all types give on three nodes what they give at redis-server.  events.py SYNOD [--long]"""
+import itertools
+import os
+import random
+import sys
+
+sys.dont_write_bytecode = True  # the source tree stays as it is
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../redis"))
+from differential import AREAS, Redis, Words
+from harness import Conn, Skip, expect, main, scenario
+from programs import tool
+
+
+class Side:
+    def __init__(self, writer, listener):
+        self.writer, self.listener = writer, listener
+        expect(writer.do("CONFIG", "SET", "notify-keyspace-events", "EAn") == b"OK")
+        listener.do("PSUBSCRIBE", "*")
+
+    def events(self, *commands):
+        """What the commands give rise to; the same twice in a row counts once."""
+        self.writer.pipeline([*commands, ("PUBLISH", "end", "")])
+        return [event for event, _ in itertools.groupby(iter(lambda: tuple(self.listener.reply()[2:]), (b"end", b"")))]
+
+
+@scenario(limit=300, backends=("epoll",))
+def events_are_those_of_redis(env):
+    tool("redis-server")
+    redis = Redis()
+    env.cleanup(redis.stop)
+    if redis.release() != (7, 0):
+        raise Skip("events are those of Redis 7.0")
+    a, b, _ = env.cluster(groups=4).up().nodes
+    sides = Side(a.conn(), b.conn()), Side(*(Conn(("127.0.0.1", redis.port)) for _ in range(2)))
+    wrong, seen = {}, set()
+    for area in sorted(set(AREAS) - {"scripts", "lcs"}):
+        w = Words(random.Random(area))
+        for side in sides:
+            side.events(["FLUSHALL"])
+        for i in range(env.seconds(300, 5000)):
+            command = AREAS[area](w)
+            alone = i % 4 or command[0].upper().startswith((b"FLUSH", b"KEYS"))
+            ours, theirs = (side.events(*([command] if alone else [["MULTI"], command, ["EXEC"]])) for side in sides)
+            seen |= {name for name, _ in ours}
+            if ours != theirs:
+                wrong.setdefault(command[0].upper(), (command, ours, theirs))
+    for case in wrong.values():
+        print("#", *case)
+    expect(not wrong and len(seen) > 45, len(seen), "kinds of events; wrong:", *wrong)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
