@@ -22,7 +22,7 @@ FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program run test quick sim soak upgrade-test canary fuzz bench check format install clean deps help
+.PHONY: all program run test quick apps sim soak upgrade-test canary fuzz bench check format install clean deps help
 all: $(BUILD)/build.ninja
 	@ninja -C $(BUILD)
 	@ln -sfn src/cli/synod $(SYNOD)
@@ -49,6 +49,10 @@ test: all
 quick: all
 	@tools/deps --test
 	@tools/run-tests --quick $(BUILD)
+
+apps: program
+	@tools/deps --apps
+	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 
 sim: program
 	$(SYNOD) sim --seeds $(SEEDS)

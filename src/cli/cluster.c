@@ -448,13 +448,26 @@ int cluster_signal(const struct cluster *c, unsigned n, int signal)
     if (fd < 0) return cli_fail("node %u is not running; `synod cluster start %u` starts it", n, n);
 
     int error = process_signal(fd, signal);
-    bool gone = signal != SIGKILL || error || process_wait(fd, pid, DOWN_MS);
+    bool gone = (signal != SIGKILL && signal != SIGTERM) || error || process_wait(fd, pid, DOWN_MS);
     close(fd);
     if (error)
         return cli_fail("cannot signal node %u (process %d): %s", n, (int)pid, strerror(-error));
     if (!gone)
         return cli_fail("node %u (process %d) does not die; is its disk stuck?", n, (int)pid);
     return EXIT_DONE;
+}
+
+int cluster_restart(const struct cluster *c)
+{
+    int status = cluster_wait(c, 0, false, CLUSTER_WAIT_MS);
+    for (unsigned n = 1; n <= c->nodes && status == EXIT_DONE; n++) {
+        if (c->removed[n]) continue;
+        status = cluster_signal(c, n, SIGTERM);
+        if (status == EXIT_DONE) status = cluster_start(c, n);
+        if (status == EXIT_DONE) status = cluster_wait(c, 0, false, CLUSTER_WAIT_MS);
+        sleep_ms(1000); /* it votes once a lease of its last life must be over */
+    }
+    return status;
 }
 
 int cluster_down(const struct cluster *c)

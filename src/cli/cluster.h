@@ -63,9 +63,11 @@ unsigned cluster_running(const struct cluster *c, unsigned but);
  * that it answers at all. Gives up after timeout_ms, or at once when a node ends, showing the end
  * of its log. */
 int cluster_wait(const struct cluster *c, unsigned n, bool any_state, uint32_t timeout_ms);
-/* Sends a signal to node n, which must be running; after SIGKILL it waits until the process is
- * gone. */
+/* Sends a signal to node n, which must be running; after SIGKILL and SIGTERM it waits until the
+ * process is gone. */
 int cluster_signal(const struct cluster *c, unsigned n, int signal);
+/* Stops and starts node after node, with this program; all must be running. */
+int cluster_restart(const struct cluster *c);
 /* SIGTERM to all, SIGKILL after ten seconds to those that are left. Fine if none is running. */
 int cluster_down(const struct cluster *c);
 

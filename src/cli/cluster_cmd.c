@@ -1,4 +1,4 @@
-/* synod cluster up|down|add|remove|kill|pause|resume|start. */
+/* synod cluster up|down|restart|add|remove|kill|pause|resume|start. */
 #include "cli/ask.h"
 #include "cli/cluster.h"
 #include "cli/commands.h"
@@ -11,6 +11,7 @@ static const char usage[] =
     "usage: synod cluster up [options]      start a cluster in the background, or what is missing "
     "of it\n"
     "       synod cluster down              end it; the data stays\n"
+    "       synod cluster restart           node by node, with this program, while it serves\n"
     "       synod cluster add               start one more node, which joins\n"
     "       synod cluster remove N          node N gives its data to the others, leaves and ends\n"
     "       synod cluster kill N            node N dies as by power loss (SIGKILL)\n"
@@ -124,11 +125,11 @@ static int cluster_up(const char *command, const struct cluster_request *q)
     return status;
 }
 
-static int cluster_down_all(const char *dir)
+static int cluster_all(const char *dir, int (*run)(const struct cluster *))
 {
     struct cluster c;
     int status = cluster_open(&c, dir, NULL);
-    if (status == EXIT_DONE) status = cluster_down(&c);
+    if (status == EXIT_DONE) status = run(&c);
     cluster_close(&c);
     return status;
 }
@@ -263,16 +264,17 @@ int cmd_cluster(int argc, char **argv)
     if (status != EXIT_DONE) return status;
 
     const char *verb = words > 0 ? argv[1] : NULL;
-    if (!verb) return cli_usage(argv[0], "up, down, add, remove, kill, pause, resume or start?");
+    if (!verb)
+        return cli_usage(argv[0], "up, down, restart, add, remove, kill, pause, resume or start?");
     bool up = strcmp(verb, "up") == 0;
     if (!up && (q.nodes_given || q.port_given || q.groups_given || q.passed_given))
         return cli_usage(argv[0], "%s takes only --dir", verb);
-    bool add = strcmp(verb, "add") == 0;
-    if (up || add || strcmp(verb, "down") == 0) {
+    bool add = strcmp(verb, "add") == 0, restart = strcmp(verb, "restart") == 0;
+    if (up || add || restart || strcmp(verb, "down") == 0) {
         if (words > 1) return cli_usage(argv[0], "what is '%s'?", argv[2]);
         return up    ? cluster_up(argv[0], &q)
                : add ? cluster_add_one(q.dir)
-                     : cluster_down_all(q.dir);
+                     : cluster_all(q.dir, restart ? cluster_restart : cluster_down);
     }
     for (size_t i = 0; i < sizeof one / sizeof *one; i++) {
         if (strcmp(one[i].verb, verb) != 0) continue;

@@ -234,8 +234,9 @@ static int demo_body(struct demo *d, bool fresh)
     uint64_t began = clock_ns();
     if (!load_all(d, fresh) || !verify_all(d)) return EXIT_FAILED;
     if (!d->own) return EXIT_DONE;
-    if (!demo_digests(d) || !demo_types(d) || !demo_script(d) || !demo_jobs(d) || !demo_dask(d) ||
-        !demo_ring(d) || !verify_all(d) || !demo_digests(d) || !demo_redis_check(d))
+    if (!demo_digests(d) || !demo_types(d) || !demo_queue(d) || !demo_script(d) || !demo_jobs(d) ||
+        !demo_dask(d) || !demo_ring(d) || !verify_all(d) || !demo_digests(d) ||
+        !demo_redis_check(d))
         return EXIT_FAILED;
     demo_say(d, "all of this took %.0f s", (double)(clock_ns() - began) / 1e9);
     return EXIT_DONE;

@@ -71,6 +71,8 @@ bool demo_jobs(struct demo *d);
 bool demo_script(struct demo *d);
 /* demo_types.c: a sorted set, a list and a stream of all packages. False after a line on stderr. */
 bool demo_types(struct demo *d);
+/* demo_queue.c: workers wait, their leader is killed, all nodes restart. False after a line. */
+bool demo_queue(struct demo *d);
 /* demo_dask.c: Dask's workers over a snapshot, if Dask is installed. False after a line. */
 bool demo_dask(struct demo *d);
 

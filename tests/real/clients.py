@@ -1,13 +1,11 @@
 #!/usr/bin/env python3
-"""The clients that people use, against three nodes: redis-cli, redis-benchmark, redis-py, hiredis, ioredis, node-redis, valkey-glide, BullMQ, Sidekiq.
+"""The clients that people use, against three nodes: redis-cli, redis-benchmark, redis-py, hiredis, ioredis, node-redis, valkey-glide.
 clients.py SYNOD [--hiredis PROGRAM] [--node-modules DIR]"""
 import logging
-import os
 import random
 import re
 import subprocess
 import sys
-import threading
 import time
 
 import redis
@@ -16,7 +14,7 @@ from redis.exceptions import RedisClusterException
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Skip, encode, expect, main, run, scenario, until
-from programs import NPM, npm_folder, tool
+from programs import  npm_folder, tool
 
 
 def cli(node, *words, **more):
@@ -198,14 +196,13 @@ def hiredis_works_plain_pipelined_and_asynchronous(env):
     program_passes([env.options.hiredis, *ports(c)])
 
 
-def npm_client(env, program, package, node=20, meanwhile=lambda c: None):
+def npm_client(env, program, package, node=20):
     """The same program for a library's newest version and the one before, which has another name (tests/clients/package.json)."""
     where = npm_folder(env)
     version = run(["node", "--version"]).stdout.strip()
     if int(version[1:].split(".")[0]) < node:
         raise Skip(f"{package} needs Node.js {node}, this is {version}")
     c = env.cluster().up()
-    meanwhile(c)
     program_passes(["env", f"CLIENT={package}", "node", program, *ports(c)], cwd=where)
 
 
@@ -234,44 +231,27 @@ def valkey_glide_2_works_in_resp2_and_resp3_and_clustered(env):
     npm_client(env, "valkey-glide.js", "@valkey/valkey-glide", node=16)
 
 
-def one_dies_soon(c):
-    def die():
-        c.nodes[2].kill()
-        time.sleep(1.5)
-        c.nodes[2].start()
-    threading.Timer(3, die).start()
-
-
-@scenario(limit=270, backends=("epoll",))
-def bullmq_6_sees_nothing_of_a_node_that_dies(env):
-    npm_client(env, "bullmq.js", "bullmq", node=18, meanwhile=one_dies_soon)
-
-
-@scenario(limit=90, backends=("epoll",))
-def sidekiq_sees_nothing_of_a_node_that_dies(env):
-    """Its workers wait for three queues in different groups at the first node."""
-    tool("sidekiq"), tool("ruby")
+@scenario(limit=270)
+def all_nodes_restart_and_node_redis_and_ioredis_see_nothing_of_it(env):
+    where = npm_folder(env)
+    if int(run(["node", "--version"]).stdout[1:].split(".")[0]) < 20:
+        raise Skip("they need Node.js 20")
     c = env.cluster().up()
-    done = os.path.join(env.dir, "done")
-    words = {"cwd": NPM, "env": {**os.environ, "REDIS_URL": f"redis://127.0.0.1:{c.nodes[0].port}/0", "DONE": done}}
-    with open(os.path.join(env.dir, "sidekiq.log"), "w+", encoding="utf-8", errors="replace") as log:
-        workers = subprocess.Popen(["sidekiq", "-r", "./sidekiq.rb", "-q", "critical", "-q", "default", "-q", "low", "-c", "10"],
-                                   stdout=log, stderr=log, **words)
-        env.cleanup(workers.kill)
-        one_dies_soon(c)
-        given = 400
-        run(["ruby", "sidekiq.rb", str(given)], timeout=60, check=True, **words)
-
-        def jobs():
-            with open(done, encoding="ascii") as f:
-                return sorted(map(int, f.read().split()))
-        until(30, "all jobs are done", lambda: os.path.exists(done) and len(jobs()) >= given)
-        expect(jobs() == list(range(given)), "some were done twice")
-        workers.terminate()
-        workers.wait(30)
-        log.seek(0)
-        wrong = [line for line in log if "ERROR" in line or "WARN" in line]
-        expect(not wrong, wrong[:3])
+    clients = [subprocess.Popen(["env", f"CLIENT={name}", "node", "moving.js", str(c.nodes[0].port)], cwd=where, text=True,
+                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for name in ("redis", "ioredis")]
+    for it in clients:
+        env.cleanup(it.kill)
+    until(30, "both count", lambda: c.ask("EXISTS", "redis:0", "ioredis:0") == 2)
+    for n in c.nodes * env.seconds(1, 5):
+        n.process.terminate()
+        expect(n.ended() == 0, n.said()[-300:])
+        n.start()
+        c.wait_ready()
+        time.sleep(1)
+    for it in clients:
+        said = it.communicate(timeout=30)[0]
+        expect(it.returncode == 0, said[-900:])
+        print("#", said.strip())
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ if is_variable('synod')
   clock = shared_module('clock', 'clock.c', name_prefix: '', override_options: ['b_sanitize=none'])
   real_tests = {
     'cluster': [],
+    'apps': ['--node-modules', meson.current_build_dir() / 'apps'],
     'once': [],
     'operate': [],
     'job_cli': [],
@@ -32,6 +33,7 @@ if is_variable('synod')
     'elastic': [],
     'elastic_clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'engines': [],
+    'events': [],
     'first_day': [],
     'jobs': [],
     'jobs_days': [],

@@ -3,12 +3,18 @@ import fcntl
 import filecmp
 import os
 import shutil
+import sys
 import tempfile
 
 from harness import Skip, run
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 NPM = os.path.join(os.path.dirname(HERE), "clients")
+APPS = os.path.join(os.path.dirname(HERE), "apps")
+APPLICATIONS = {  # and the key that each uses most; "any": it only publishes
+    "bullmq": "bull:jobs:marker", "bull": "bull:old:wait", "bee-queue": "bq:jobs:waiting", "node-resque": "resque:queue:b",
+    "sidekiq": "queue:default", "celery": "celery", "rq": "rq:queue:a", "django-redis": ":1:lock",
+    "socket.io": "any", "socket.io-streams": "socket.io", "nestjs": "any", "graphql": "any"}
 
 
 def tool(name):
@@ -17,28 +23,38 @@ def tool(name):
     return name
 
 
-def npm_folder(env):
+def npm_folder(env, source=NPM):
     """Where the libraries are; installs them on first use, exactly the versions of the lock file."""
     tool("node"), tool("npm")
     where = env.options.node_modules or os.path.join(tempfile.gettempdir(), f"synod-npm-{os.getpid()}")
     os.makedirs(where, exist_ok=True)
     with open(os.path.join(where, ".lock"), "w", encoding="ascii") as turn:
         fcntl.flock(turn, fcntl.LOCK_EX)  # two tests use the folder
-        install(where)
+        install(source, where)
     if not env.options.node_modules:
         env.cleanup(lambda: shutil.rmtree(where, ignore_errors=True))
     return where
 
 
-def install(where):
+def install(source, where):
     lock = os.path.join(where, "package-lock.json")
-    fresh = not os.path.exists(os.path.join(where, "complete")) or not filecmp.cmp(os.path.join(NPM, "package-lock.json"), lock, shallow=False)
-    for name in os.listdir(NPM):
+    fresh = not os.path.exists(os.path.join(where, "complete")) or not filecmp.cmp(os.path.join(source, "package-lock.json"), lock, shallow=False)
+    for name in os.listdir(source):
         if name.endswith((".js", ".json")):
-            shutil.copy(os.path.join(NPM, name), where)
+            shutil.copy(os.path.join(source, name), where)
     if fresh:
         done = run(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries=1", "--fetch-timeout=20000"], timeout=180, cwd=where)
         if done.returncode != 0:
             raise Skip("npm cannot install the libraries: " + " ".join(done.stderr.split())[-200:])
         with open(os.path.join(where, "complete"), "w", encoding="ascii"):
             pass
+
+
+def application(env, name):
+    """The command that tries it, but for PORT JOBS PAUSE-MS."""
+    if name == "sidekiq":
+        tool("sidekiq")
+        return ["ruby", os.path.join(HERE, "../../examples/sidekiq/jobs.rb")]
+    if name in ("celery", "rq", "django-redis"):
+        return [sys.executable, "-B", os.path.join(APPS, "pyapps.py"), name]
+    return ["node", os.path.join(npm_folder(env, APPS), "apps.js"), name]
