@@ -549,7 +549,7 @@ static void install_look(struct group *g)
  * that by its campaign; one that waits for a snapshot has none, and would be followed for ever. */
 static void free_followers(struct group *g)
 {
-    if (paxos_leader(g->px) || g->node->now < g->resign_at) return;
+    if (!g->node->taking_part || paxos_leader(g->px) || g->node->now < g->resign_at) return;
     g->resign_at = g->node->now + BEGIN_EVERY;
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
 }
