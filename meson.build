@@ -28,6 +28,7 @@ luajit = dependency('luajit')
 seccomp = dependency('libseccomp')
 lzf = dependency('liblzf')
 crypto = dependency('libcrypto')
+ssl = dependency('libssl', version: '>= 3.0')
 libm = cc.find_library('m')
 
 # Each module is a static library; a module may use those above it here (docs/ARCHITECTURE.md, layers).

@@ -171,9 +171,11 @@ struct io_conn {
     size_t keep;     /* see io_conn_set_keep */
     size_t kept;     /* bytes that have arrived and are not consumed */
     size_t kept_memory;
-    char peer[64];     /* "address:port" of the other side */
-    bool ended;        /* the other end has sent all that it will (io_handler.ended) */
-    bool dirty, above; /* the backend's own: queued for sending; out was above IO_OUT_HIGH */
+    char peer[64];         /* "address:port" of the other side */
+    bool secure;           /* it speaks TLS */
+    const char *certified; /* the user that the other side's certificate names; NULL: none */
+    bool ended;            /* the other end has sent all that it will (io_handler.ended) */
+    bool dirty, above;     /* the backend's own: queued for sending; out was above IO_OUT_HIGH */
 };
 
 /* ---- calls (thin, so that a backend is one table) ---- */

@@ -167,6 +167,9 @@ enum mutant {
     MUTANT_TOPICS_UNTOLD = 192,    /* a node that comes back is told of changes only */
     MUTANT_EXPIRED_EARLY = 193,    /* an expiry is told before it is chosen */
     MUTANT_DECREE_EARLY = 194,     /* a change for all nodes is answered before they have it */
+                                   /* users */
+    MUTANT_TICKET_LOST = 195,      /* a forwarded command has all rights */
+    MUTANT_EXEC_UNJUDGED = 196,    /* what was queued is done though the right to it is gone */
                                    /* numbered databases */
     MUTANT_DB_RESENT = 200,        /* what is sent again goes to where its client is by now */
     MUTANT_DB_ONE_LINE = 201,      /* who waits for a key stands behind those of other databases */

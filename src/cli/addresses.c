@@ -115,6 +115,7 @@ int addresses_settle(struct server_options *o, const char *command, const char *
     uint16_t port;
     int status = to_number(command, o->listen, o->bind_listen);
     if (status == EXIT_DONE) status = to_number(command, o->peer, o->bind_peer);
+    if (status == EXIT_DONE && *o->bind_http) status = to_number(command, o->http, o->bind_http);
     if (status != EXIT_DONE) return status;
     if (*announce) {
         (void)address_split(announce, host, sizeof host, &port);

@@ -13,6 +13,9 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,12 +31,13 @@ struct client_arrays {
 
 struct client {
     int fd;
+    SSL *tls; /* NULL: none */
     uint32_t timeout_ms;
     struct buf out, in;
     size_t taken; /* bytes of `in` that the last reply took; dropped at the next call */
     struct client_reply reply;
     struct client_arrays *arrays;
-    bool failed;
+    bool failed, heard;
     char error[256];
 };
 
@@ -179,6 +183,53 @@ static int socket_connect(const struct addrinfo *to, uint64_t deadline_ms)
     return fd;
 }
 
+/* What is wrong, or NULL. */
+static const char *tls_begin(struct client *c, const char *host, uint64_t deadline)
+{
+    const char *own = getenv("SYNOD_CERT");
+    SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
+    if (ctx && SSL_CTX_load_verify_file(ctx, getenv("SYNOD_CACERT")) &&
+        (!own || (SSL_CTX_use_certificate_chain_file(ctx, own) &&
+                  SSL_CTX_use_PrivateKey_file(ctx, own, SSL_FILETYPE_PEM))))
+        c->tls = SSL_new(ctx);
+    SSL_CTX_free(ctx);
+    if (!c->tls || !SSL_set1_host(c->tls, host) || !SSL_set_fd(c->tls, c->fd))
+        return "that file, or SYNOD_CERT, cannot be used";
+    signal(SIGPIPE, SIG_IGN);
+    SSL_set_verify(c->tls, SSL_VERIFY_PEER, NULL);
+    SSL_set_options(c->tls, SSL_OP_IGNORE_UNEXPECTED_EOF); /* RESP says where a reply ends */
+    for (int result; (result = SSL_connect(c->tls)) != 1;) {
+        long verdict = SSL_get_verify_result(c->tls);
+        if (verdict != X509_V_OK) return X509_verify_cert_error_string(verdict);
+        if (SSL_get_error(c->tls, result) != SSL_ERROR_WANT_READ ||
+            wait_for(c->fd, POLLIN, deadline) != 1)
+            return "it does not answer so";
+    }
+    return NULL;
+}
+
+/* As send and recv tell it. */
+static ssize_t tls_told(const struct client *c, int result)
+{
+    int error = SSL_get_error(c->tls, result);
+    errno = error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE ? EAGAIN : EPROTO;
+    return result > 0 ? result : error == SSL_ERROR_ZERO_RETURN ? 0 : -1;
+}
+
+static ssize_t send_some(struct client *c, const uint8_t *data, size_t size)
+{
+    if (!c->tls) return send(c->fd, data, size, MSG_NOSIGNAL);
+    ERR_clear_error();
+    return tls_told(c, SSL_write(c->tls, data, (int)(size < RECEIVE_BYTES ? size : RECEIVE_BYTES)));
+}
+
+static ssize_t receive_some(struct client *c, uint8_t *data)
+{
+    if (!c->tls) return recv(c->fd, data, RECEIVE_BYTES, 0);
+    ERR_clear_error();
+    return tls_told(c, SSL_read(c->tls, data, RECEIVE_BYTES));
+}
+
 static const char *client_password(void)
 {
     const char *password = getenv("SYNOD_PASSWORD");
@@ -187,8 +238,10 @@ static const char *client_password(void)
 
 static bool authenticate(struct client *c, const char *address, char *error, size_t error_size)
 {
+    const char *user = getenv("SYNOD_USER");
     client_append(c, 3,
-                  (struct bytes[]){BYTES("AUTH"), BYTES("default"), bytes_str(client_password())});
+                  (struct bytes[]){BYTES("AUTH"), bytes_str(user ? user : "default"),
+                                   bytes_str(client_password())});
     const struct client_reply *r = client_wait(c);
     if (client_reply_is(r, CLIENT_STATUS, "OK")) return true;
     struct bytes why = r ? r->text : bytes_str(c->error);
@@ -226,7 +279,11 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
     struct client *c = mem_zalloc(sizeof *c);
     c->fd = fd;
     c->timeout_ms = timeout_ms;
-    if (!client_password() || authenticate(c, address, error, error_size)) return c;
+    const char *why = getenv("SYNOD_CACERT") ? tls_begin(c, host, deadline) : NULL;
+    if (why)
+        snprintf(error, error_size, "no TLS with %s (SYNOD_CACERT): %s", address, why);
+    else if (!client_password() || authenticate(c, address, error, error_size))
+        return c;
     client_free(c);
     return NULL;
 }
@@ -234,6 +291,7 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
 void client_free(struct client *c)
 {
     if (!c) return;
+    SSL_free(c->tls);
     close(c->fd);
     buf_deinit(&c->out);
     buf_deinit(&c->in);
@@ -316,7 +374,7 @@ bool client_flush(struct client *c)
     uint64_t deadline = clock_ms() + c->timeout_ms;
     size_t sent = 0;
     while (!c->failed && sent < c->out.size) {
-        ssize_t n = send(c->fd, c->out.data + sent, c->out.size - sent, MSG_NOSIGNAL);
+        ssize_t n = send_some(c, c->out.data + sent, c->out.size - sent);
         if (n > 0) {
             sent += (size_t)n;
         } else if (errno == EAGAIN) {
@@ -337,13 +395,17 @@ int client_receive(struct client *c, uint32_t wait_ms)
     buf_drop_front(&c->in, c->taken);
     c->taken = 0;
 
-    ssize_t n = recv(c->fd, buf_reserve(&c->in, RECEIVE_BYTES), RECEIVE_BYTES, 0);
+    ssize_t n = receive_some(c, buf_reserve(&c->in, RECEIVE_BYTES));
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) return 0;
-    if (n == 0) client_failed(c, "the server closed the connection");
+    if (n == 0)
+        client_failed(
+            c, "the server closed the connection%s",
+            c->tls || c->heard ? "" : "; if it speaks TLS, name its authority in SYNOD_CACERT");
     if (n < 0) client_failed(c, "receiving: %s", strerror(errno));
     if (n <= 0) return -1;
 
     c->in.size += (size_t)n;
+    c->heard = true;
     if (c->in.size > CLIENT_REPLY_MAX)
         client_failed(c, "a reply of more than %u bytes", CLIENT_REPLY_MAX);
     return c->failed ? -1 : 1;

@@ -35,8 +35,9 @@ struct client_reply {
 struct client;
 
 /* Connects to "host:port" within timeout_ms, which later bounds each wait of client_flush and
- * client_call too. Gives the password that SYNOD_PASSWORD has, if any. NULL on failure, with one
- * line in error[error_size]. */
+ * client_call too. Gives the password that SYNOD_PASSWORD has, if any, as SYNOD_USER; speaks TLS if
+ * SYNOD_CACERT names an authority, and shows the certificate and key in SYNOD_CERT. NULL on
+ * failure, with one line in error[error_size]. */
 struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
                               size_t error_size);
 void client_free(struct client *c); /* NULL is fine */

@@ -105,6 +105,7 @@ int cluster_open(struct cluster *c, const char *dir, bool *found)
         (c->founders == 0 || c->nodes > CLUSTER_NODES_MAX || c->port == 0 || c->groups == 0))
         status = cli_fail("%s does not say nodes, port and groups", path);
     if (status == EXIT_DONE && found) *found = true;
+    (void)cluster_enter(c);
     return status;
 }
 

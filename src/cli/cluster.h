@@ -46,6 +46,12 @@ int cluster_create(struct cluster *c);
 int cluster_save(const struct cluster *c);
 void cluster_close(struct cluster *c);
 
+/* Makes what is missing in DIR/secure, and has the nodes use it. */
+int cluster_secure(struct cluster *c);
+/* Is it such a one? Then this process is its administrator from now on (cli/client.h). */
+bool cluster_enter(const struct cluster *c);
+void cluster_say_how(const struct cluster *c); /* others come in */
+
 /* Starts node n in the background; does not wait for it. Does nothing if it is running. A node
  * that did not found the cluster, or whose data is gone, joins through one that runs. */
 int cluster_start(const struct cluster *c, unsigned n);

@@ -27,7 +27,7 @@ enum { PASSED = sizeof passed_names / sizeof *passed_names };
 struct cluster_request {
     const char *dir;
     uint64_t nodes, port, groups;
-    bool nodes_given, port_given, groups_given, passed_given;
+    bool nodes_given, port_given, groups_given, passed_given, secure;
     const char *passed[PASSED];
 };
 
@@ -43,6 +43,9 @@ static void extra_put(struct cluster *c, const struct cluster_request *q)
  * kindness. */
 static int shape_check(const struct cluster *c, const struct cluster_request *q)
 {
+    if (q->secure && !cluster_enter(c))
+        return cli_fail("%s holds a cluster that was made without --secure; take another --dir",
+                        c->dir);
     if ((q->nodes_given && q->nodes != c->founders) || (q->port_given && q->port != c->port) ||
         (q->groups_given && q->groups != c->groups))
         return cli_fail("%s holds a cluster founded by %u nodes with %u groups at port %u; leave "
@@ -106,6 +109,8 @@ static int cluster_up(const char *command, const struct cluster_request *q)
     }
     extra_put(&c, q);
     if (status == EXIT_DONE && (!found || q->passed_given)) status = cluster_create(&c);
+    if (status == EXIT_DONE && (found ? q->passed_given && cluster_enter(&c) : q->secure))
+        status = cluster_secure(&c);
 
     for (unsigned n = 1; n <= c.nodes && status == EXIT_DONE; n++) {
         if (c.removed[n]) continue;
@@ -117,6 +122,7 @@ static int cluster_up(const char *command, const struct cluster_request *q)
     if (status == EXIT_DONE) {
         for (unsigned n = 1; n <= c.nodes; n++)
             if (!c.removed[n]) address_print(&c, n);
+        if (cluster_enter(&c)) cluster_say_how(&c);
     } else {
         for (unsigned n = 1; n <= c.nodes; n++)
             if (started[n] && cluster_pid(&c, n)) (void)cluster_signal(&c, n, SIGTERM);
@@ -239,7 +245,7 @@ static int cluster_one(const char *command, const char *dir, size_t verb, const 
 int cmd_cluster(int argc, char **argv)
 {
     struct cluster_request q = {.dir = "./synod-data", .nodes = 3, .port = 7001, .groups = 16};
-    struct option table[4 + PASSED + 1] = {
+    struct option table[5 + PASSED + 1] = {
         {"dir", OPTION_TEXT, &q.dir, .value = "DIR",
          .help = "data, logs and process numbers (./synod-data)"},
         {"nodes", OPTION_NUMBER, &q.nodes, 1, CLUSTER_NODES_MAX, .value = "N",
@@ -248,9 +254,10 @@ int cmd_cluster(int argc, char **argv)
          .help = "up: node N is at PORT + N - 1 (7001)", .given = &q.port_given},
         {"groups", OPTION_NUMBER, &q.groups, 1, 16384, .value = "N", .help = "up: groups (16)",
          .given = &q.groups_given},
+        {"secure", OPTION_FLAG, &q.secure, .help = "up: with certificates, users and an audit"},
     };
     for (size_t i = 0; i < PASSED; i++)
-        table[4 + i] = (struct option){passed_names[i],
+        table[5 + i] = (struct option){passed_names[i],
                                        OPTION_TEXT,
                                        &q.passed[i],
                                        .value = "V",
@@ -267,7 +274,7 @@ int cmd_cluster(int argc, char **argv)
     if (!verb)
         return cli_usage(argv[0], "up, down, restart, add, remove, kill, pause, resume or start?");
     bool up = strcmp(verb, "up") == 0;
-    if (!up && (q.nodes_given || q.port_given || q.groups_given || q.passed_given))
+    if (!up && (q.secure || q.nodes_given || q.port_given || q.groups_given || q.passed_given))
         return cli_usage(argv[0], "%s takes only --dir", verb);
     bool add = strcmp(verb, "add") == 0, restart = strcmp(verb, "restart") == 0;
     if (up || add || restart || strcmp(verb, "down") == 0) {

@@ -27,6 +27,7 @@ static bool read_cluster(struct overview *o, json_t *j, json_error_t *error)
     text_copy(o->version, sizeof o->version, version);
     text_copy(o->state, sizeof o->state, state);
     o->epoch = epoch, o->self = self, o->replicas = replicas;
+    o->certificate_ends = json_integer_value(json_object_get(j, "certificate_ends"));
     o->grace_ms = grace, o->moves_max = moves;
     return true;
 }

@@ -57,6 +57,7 @@ struct overview_group {
 struct overview {
     char cluster[20], version[20], state[16];
     int64_t epoch, self, replicas, grace_ms, moves_max; /* -1: not said */
+    int64_t certificate_ends; /* of the node that was asked, s since 1970; 0: it has none */
     struct overview_node node[OVERVIEW_NODES_MAX];
     size_t node_count;
     struct overview_group *group;

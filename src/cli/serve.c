@@ -1,6 +1,6 @@
 /* Runs a node in the real world: host, engine, node, signals. */
 #include "cli/aside.h"
-#include "cli/server.h"
+#include "cli/guard.h"
 #include "host/host.h"
 #include "node/node.h"
 #include "store/engine.h"
@@ -14,12 +14,12 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
 
 #define CACHE_MIN     (32u << 20)
-#define SECRET_MIN    16 /* bytes */
-#define SECRET_MAX    1024
 #define JOB_SLOTS_MAX 8
 #define CLIENTS_MAX   10000u
 #define FILES_OWN     512u /* descriptors that are not clients': sorted files, log, peers */
@@ -40,9 +40,7 @@ struct server {
     struct engine *engine;
     struct node *node;
     struct io_client inner; /* the node's turn, which ours wraps */
-    uint8_t secret[SECRET_MAX + 1];
-    size_t secret_size;
-    char bind_peer[OPTION_ADDRESS_MAX];
+    struct guard guard;
     char log[4096]; /* the file that standard output was at the start; empty: none */
 };
 
@@ -174,9 +172,11 @@ static uint32_t clients_limit(void)
 static uint64_t server_turn(void *ctx, uint64_t now)
 {
     struct server *s = ctx;
-    if (reopen_asked) log_reopen(s);
+    if (reopen_asked) log_reopen(s), guard_reopen(&s->guard, s->host);
     if ((stop_asked || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
-    return s->inner.turn(s->inner.ctx, now);
+    uint64_t deadline = s->inner.turn(s->inner.ctx, now);
+    guard_turn(&s->guard, s->node);
+    return deadline;
 }
 
 /* Attempts of jobs' tasks at once: one processor is left to those who ask, and each attempt may
@@ -201,49 +201,6 @@ static size_t cache_of(uint64_t memory)
 {
     size_t part = (size_t)(memory / 4);
     return part > CACHE_MIN ? part : CACHE_MIN;
-}
-
-/* All of the file, but for the ends of lines behind it. */
-static int secret_read(struct server *s, const char *path)
-{
-    FILE *f = fopen(path, "re");
-    if (!f) return cli_fail("cannot read --secret-file %s: %s", path, strerror(errno));
-    size_t size = fread(s->secret, 1, sizeof s->secret, f);
-    fclose(f);
-    while (size && size <= SECRET_MAX &&
-           (s->secret[size - 1] == '\n' || s->secret[size - 1] == '\r'))
-        size--;
-    s->secret_size = size;
-    if (size >= SECRET_MIN && size <= SECRET_MAX) return EXIT_DONE;
-    return cli_fail(
-        "a secret has %d to %d bytes; make one by: head -c 32 /dev/urandom | base64 > %s",
-        SECRET_MIN, SECRET_MAX, path);
-}
-
-/* Whoever is let in at the peer port may read and write everything. */
-static int peer_port_settle(struct server *s, const struct server_options *o)
-{
-    strcpy(s->bind_peer, o->bind_peer);
-    if (s->secret_size) return EXIT_DONE;
-    if (!o->protected_mode && !io_is_loopback(o->bind_peer)) {
-        log_line(NULL, "no --secret-file, and --protected-mode no: whoever reaches the peer port "
-                       "may read and write everything");
-        return EXIT_DONE;
-    }
-    if (!io_is_loopback(o->bind_peer)) {
-        if ((o->found_count > 1 || *o->join) && !io_is_loopback(o->peer))
-            return cli_fail("other machines are let in at %s only with --secret-file FILE, the "
-                            "same on all nodes (head -c 32 /dev/urandom | base64 > FILE); or, on a "
-                            "network that you trust, with --protected-mode no",
-                            o->peer);
-        snprintf(s->bind_peer, sizeof s->bind_peer, "127.0.0.1%s", strrchr(o->bind_peer, ':'));
-        log_line(NULL, "no --secret-file: the peer port listens on loopback only, so nodes of "
-                       "other machines cannot reach it");
-    } else if (o->password) {
-        log_line(NULL,
-                 "no --secret-file: who is on this machine needs no password at the peer port");
-    }
-    return EXIT_DONE;
 }
 
 static bool server_open(struct server *s, const struct server_options *o, char *error,
@@ -275,9 +232,6 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     uint32_t limit = clients_limit();
     struct node_config config = {.listen = o->listen,
                                  .peer = o->peer,
-                                 .bind_client = o->bind_listen,
-                                 .bind_peer = s->bind_peer,
-                                 .secret = bytes_of(s->secret, s->secret_size),
                                  .password = o->password,
                                  .clients_stay = o->clients_stay,
                                  .hold_level = o->hold_level,
@@ -309,13 +263,28 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .log_segment_bytes = o->log_segment,
                                  .budget_bytes = memory,
                                  .resident = resident};
+    if (!guard_open(&s->guard, s->host, &config, error, error_size)) return false;
     s->node = node_new(host_io(s->host), &config, error, error_size);
     return s->node != NULL;
 }
 
+/* sd_notify(3): it listens. Not only once it serves, for that may take the other nodes. */
+static void tell_systemd(void)
+{
+    struct sockaddr_un to = {AF_UNIX};
+    const char *path = getenv("NOTIFY_SOCKET");
+    if (!path || strlen(path) >= sizeof to.sun_path) return;
+    strcpy(to.sun_path, path);
+    if (*path == '@') to.sun_path[0] = 0;
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    (void)sendto(fd, "READY=1", 7, 0, (struct sockaddr *)&to,
+                 (socklen_t)(sizeof to.sun_family + strlen(path)));
+    close(fd);
+}
+
 int server_run(const struct server_options *options)
 {
-    struct server s = {0};
+    struct server s = {.guard = {options, log_line}};
     char error[512];
     struct sigaction act = {.sa_handler = on_signal};
 
@@ -324,8 +293,7 @@ int server_run(const struct server_options *options)
     sigaction(SIGHUP, &act, NULL);
     log_find(&s);
     signal(SIGPIPE, SIG_IGN);
-    int status = options->secret_file ? secret_read(&s, options->secret_file) : EXIT_DONE;
-    if (status == EXIT_DONE) status = peer_port_settle(&s, options);
+    int status = guard_begin(&s.guard);
     if (status != EXIT_DONE) return status;
     if (!server_open(&s, options, error, sizeof error)) return cli_fail("%s", error);
 
@@ -337,6 +305,7 @@ int server_run(const struct server_options *options)
     snprintf(line, sizeof line, "synod %s: %s, serves clients on %s, peers on %s (%s)",
              SYNOD_VERSION, who, options->listen, options->peer, host_backend_name(s.host));
     log_line(NULL, line);
+    tell_systemd();
     host_run(s.host);
     if (!stop_asked && node_wants_restart(s.node)) {
         start_again();

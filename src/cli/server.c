@@ -95,6 +95,31 @@ static int server_options_finish(struct server_options *o, const char *command, 
     return EXIT_DONE;
 }
 
+static const char *const certs_words[] = {"no", "yes", "optional", NULL};
+static const char *const names_words[] = {"off", "CN", NULL};
+
+struct tls_choices {
+    int only, cluster, certs, names;
+};
+
+static int tls_settle(struct server_options *o, const char *command, struct tls_choices said)
+{
+    bool wanted = o->tls_port || said.only || said.cluster;
+    if (wanted && !(o->tls.cert_file && o->tls.key_file))
+        return cli_usage(command, "TLS needs --tls-cert-file and --tls-key-file");
+    if (!wanted && o->tls.cert_file)
+        return cli_usage(
+            command,
+            "nothing would use the certificate: say --tls-port, --tls-only or --tls-cluster");
+    if ((said.cluster || said.certs) && !o->tls.ca_file)
+        return cli_usage(command, "to judge others' certificates it needs --tls-ca-cert-file");
+    o->tls_only = said.only;
+    o->tls.cluster = said.cluster;
+    o->tls.client_certs = (enum host_certs)said.certs;
+    o->tls.certs_name_users = said.names;
+    return EXIT_DONE;
+}
+
 int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
 {
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
@@ -103,6 +128,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300, memory = 0, log_segment = 64,
              databases = 0;
     const char *found = NULL;
+    struct tls_choices tls = {0};
     char announce[OPTION_ADDRESS_MAX] = "";
     const struct option table[] = {
         {"data", OPTION_TEXT, &o->data_dir, .value = "DIR",
@@ -112,7 +138,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
         {"peer", OPTION_ADDRESS, o->peer, .value = "HOST:PORT",
          .help = "for other nodes (listen + 10000)"},
         {"http", OPTION_ADDRESS, o->http, .value = "HOST:PORT",
-         .help = "for metrics (listen + 1000)"},
+         .help = "for /metrics, /healthz and /readyz (none)"},
         {"announce", OPTION_ADDRESS, announce, .value = "HOST:PORT",
          .help = "where clients reach it, and nodes its host, if not there"},
         {"zone", OPTION_TEXT, &o->zone, .value = "Z",
@@ -125,6 +151,30 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
          .help = "that clients must give; better in --config, where ps does not show it"},
         {"secret-file", OPTION_TEXT, &o->secret_file, .value = "FILE",
          .help = "what nodes prove to each other; the same on all"},
+        {"other-secret-file", OPTION_TEXT, &o->other_secret_file, .value = "FILE",
+         .help = "is taken too, while the secret is being changed"},
+        {"aclfile", OPTION_TEXT, &o->users_file, .value = "FILE",
+         .help = "users, for a cluster that has none yet, and for ACL LOAD and SAVE"},
+        {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
+         .help = "who came, was refused, changed what: lines of JSON"},
+        {"user", OPTION_TEXT, &o->user, .value = "NAME", .help = "of this machine, to run as"},
+        {"tls-port", OPTION_NUMBER, &o->tls_port, 1, 65535, .value = "PORT",
+         .help = "for clients with TLS, beside --listen; as far from that on all nodes"},
+        {"tls-only", OPTION_CHOICE, &tls.only, .words = no_yes, .value = "yes|no",
+         .help = "--listen and --http themselves speak TLS (no)"},
+        {"tls-cluster", OPTION_CHOICE, &tls.cluster, .words = no_yes, .value = "yes|no",
+         .help = "nodes speak TLS, and show each other certificates (no)"},
+        {"tls-cert-file", OPTION_TEXT, &o->tls.cert_file, .value = "FILE",
+         .help = "this node's certificate; SIGHUP reads all these files again"},
+        {"tls-key-file", OPTION_TEXT, &o->tls.key_file, .value = "FILE", .help = "its key"},
+        {"tls-ca-cert-file", OPTION_TEXT, &o->tls.ca_file, .value = "FILE",
+         .help = "the authorities of nodes' and clients' certificates"},
+        {"tls-crl-file", OPTION_TEXT, &o->tls.crl_file, .value = "FILE",
+         .help = "what they have revoked"},
+        {"tls-auth-clients", OPTION_CHOICE, &tls.certs, .words = certs_words, .value = "V",
+         .help = "yes, no or optional: clients show a certificate (no)"},
+        {"tls-auth-clients-user", OPTION_CHOICE, &tls.names, .words = names_words, .value = "V",
+         .help = "CN: its common name is the user; or off (off)"},
         {"protected-mode", OPTION_CHOICE, &protected_mode, .words = no_yes, .value = "yes|no",
          .help = "without password or secret, be there for this machine only (yes)"},
         {"witness", OPTION_FLAG, &o->witness,
@@ -164,8 +214,10 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
         {0},
     };
     int status = options_parse(&(struct options){usage, table}, argc, argv, NULL, text);
+    if (status == EXIT_DONE) status = tls_settle(o, argv[0], tls);
     if (status != EXIT_DONE) return status;
 
+    strcpy(o->bind_http, o->http);
     o->groups = (unsigned)groups;
     o->databases = (uint8_t)databases;
     o->capacity = (unsigned)capacity;

@@ -8,6 +8,7 @@
 #define SYNOD_CLI_SERVER_H
 
 #include "cli/options.h"
+#include "host/host.h"
 
 #define SERVER_FOUND_MAX 32 /* founding nodes */
 
@@ -44,7 +45,12 @@ struct server_options {
     enum server_read_mode read_mode;
     enum server_log_level log_level;
     const char *fault; /* for tests: a fault of the host (host/host.h); NULL: none */
-    const char *password, *secret_file; /* NULL: none */
+    const char *password, *secret_file, *other_secret_file, *users_file, *audit_file,
+        *user;                          /* NULL: none */
+    char bind_http[OPTION_ADDRESS_MAX]; /* empty: none was asked for */
+    struct host_tls tls;                /* without cert_file: none */
+    uint64_t tls_port;                  /* 0: none */
+    bool tls_only;
     bool protected_mode, hold_level, clients_stay;
     bool witness;  /* with join: votes and a log, no data */
     bool restored; /* the disks of all nodes were set back to copies: no node is refused for it */

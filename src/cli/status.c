@@ -309,6 +309,10 @@ void status_print(FILE *out, const struct overview *o)
     status_print_transactions(out, o);
     print_summary(out, o);
     print_recovered(out, o);
+    int64_t days = (o->certificate_ends - time(NULL)) / 86400;
+    if (o->certificate_ends && days < 30)
+        fprintf(out, "the certificate of node %lld ends in %lld days\n", (long long)o->self,
+                (long long)days);
 }
 
 static int status_json(struct client *c)

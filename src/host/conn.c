@@ -64,12 +64,12 @@ uint16_t host_listener_port(const struct io_listener *l)
 
 /* ---- buffers: those that are small serve again, so that an idle connection owns none ---- */
 
-static struct buf conn_buf_take(struct host *h)
+struct buf conn_buf_take(struct host *h)
 {
     return h->spares ? h->spare[--h->spares] : (struct buf){0};
 }
 
-static void conn_buf_give(struct host *h, struct buf *b)
+void conn_buf_give(struct host *h, struct buf *b)
 {
     if (b->capacity == 0) return;
     if (b->capacity <= HOST_SPARE_BYTES && h->spares < HOST_SPARES) {
@@ -147,13 +147,20 @@ static void conn_finish(struct host *h, struct conn *c, int error)
         conn_flush_and_kill(h, c);
     else
         conn_kill(h, c);
-    c->io.handler->closed(c->io.ctx, &c->io, error);
+    if (!c->untold) c->io.handler->closed(c->io.ctx, &c->io, error);
+}
+
+void conn_refuse(struct host *h, struct conn *c, int error)
+{
+    c->lent ? conn_kill(h, c) : conn_flush_and_kill(h, c);
+    if (!c->untold) c->io.handler->closed(c->io.ctx, &c->io, error);
 }
 
 static void conn_free(struct host *h, struct conn *c)
 {
     ASSERT(c->state == CONN_DEAD && c->ops == 0);
     if (c->fd >= 0) close(c->fd);
+    secure_free(c->secure);
     conn_buf_give(h, &c->in);
     conn_count_kept(c);
     conn_buf_give(h, &c->sending);
@@ -170,7 +177,7 @@ void conn_reap(struct host *h)
     for (struct list *link = h->dead.next, *next; link != &h->dead; link = next) {
         next = link->next;
         struct conn *c = LIST_OF(link, struct conn, life);
-        if (c->ops == 0 && !c->looking) conn_free(h, c);
+        if (c->ops == 0 && !c->lent) conn_free(h, c);
     }
     for (struct list *link = h->dead_listeners.next, *next; link != &h->dead_listeners;
          link = next) {
@@ -224,20 +231,24 @@ static void conn_hold(struct host *h, struct conn *c, const uint8_t *data, size_
     conn_count_kept(c);
 }
 
-void conn_received(struct conn *c, const void *data, size_t size)
+void conn_take(struct conn *c, struct bytes plain)
 {
     struct host *h = host_of(c->io.io);
-    h->stats.reads++;
-    if (c->state != CONN_OPEN || c->error) return;
-
     c->heard_turn = h->stats.turns;
     if (c->paused || c->in.size > c->in_at) {
-        conn_hold(h, c, data, size);
+        conn_hold(h, c, plain.data, plain.size);
         if (!c->paused) conn_offer_held(h, c);
         return;
     }
-    size_t used = conn_offer(c, bytes_of(data, size));
-    if (c->state == CONN_OPEN) conn_hold(h, c, (const uint8_t *)data + used, size - used);
+    size_t used = conn_offer(c, plain);
+    if (c->state == CONN_OPEN) conn_hold(h, c, plain.data + used, plain.size - used);
+}
+
+void conn_received(struct conn *c, const void *data, size_t size)
+{
+    host_of(c->io.io)->stats.reads++;
+    if (c->state != CONN_OPEN || c->error) return;
+    c->secure ? secure_received(c, bytes_of(data, size)) : conn_take(c, bytes_of(data, size));
 }
 
 void conn_eof(struct conn *c)
@@ -290,6 +301,7 @@ static void conn_flush(struct host *h, struct conn *c)
 {
     if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
     if (c->error) return;
+    if (c->secure) secure_seal(c);
     size_t backlog = io_conn_backlog(&c->io);
     if (backlog >= IO_OUT_HIGH) c->io.above = true;
     if (c->send_busy) return;
@@ -299,6 +311,7 @@ static void conn_flush(struct host *h, struct conn *c)
         if (c->state == CONN_FLUSHING) conn_flushed(h, c);
         return;
     }
+    if (c->secure && c->sending.size == 0) return; /* until the handshake is done */
     if (c->sending.size == 0) { /* nothing is under way, so the two may change places (H2) */
         struct buf empty = c->sending;
         c->sending = c->io.out;
@@ -343,11 +356,11 @@ void conn_sent(struct conn *c, size_t size)
 
 /* ---- connecting and accepting ---- */
 
-static void conn_opened(struct host *h, struct conn *c)
+static void conn_opened(struct host *h, struct conn *c, enum tls_role role)
 {
     if (c->io.out.size) conn_dirty(&h->io, &c->io);
     h->ops->attach(h, c);
-    c->io.handler->opened(c->io.ctx, &c->io);
+    role ? secure_begin(h, c, role) : c->io.handler->opened(c->io.ctx, &c->io);
 }
 
 /* Keepalive finds dead peers of idle connections in about two minutes. Accepted sockets have it
@@ -398,7 +411,15 @@ void conn_connected(struct conn *c, int error)
         return;
     }
     conn_move(c, CONN_OPEN);
-    conn_opened(host_of(c->io.io), c);
+    conn_opened(host_of(c->io.io), c, host_of(c->io.io)->dials);
+}
+
+static void conn_make_room(struct host *h)
+{
+    if (!list_empty(&h->closing))
+        conn_kill(h, LIST_OF(h->closing.next, struct conn, life));
+    else if (!list_empty(&h->shaking))
+        conn_finish(h, LIST_OF(h->shaking.next, struct conn, life), -EMFILE);
 }
 
 void conn_accepted(struct io_listener *l, int fd)
@@ -417,12 +438,13 @@ void conn_accepted(struct io_listener *l, int fd)
         close(fd);
         return;
     }
+    if (h->stats.connections >= h->conns_max) conn_make_room(h);
     struct conn *c = conn_new(h, CONN_OPEN, fd, l->handler, l->ctx);
     socklen_t size = sizeof c->address;
     if (getpeername(fd, &c->address.any, &size) == 0)
         host_address_print(&c->address, c->io.peer, sizeof c->io.peer);
     h->stats.accepts++;
-    conn_opened(h, c);
+    conn_opened(h, c, l->role);
 }
 
 static int conn_listen_socket(const union host_address *a, socklen_t size, int flags, int *fd)
@@ -448,12 +470,16 @@ int conn_listen(struct io *io, const char *address, const struct io_handler *han
     socklen_t size;
     int fd;
     *out = NULL;
-    if (!host_address_parse(address, &a, &size)) return -EINVAL;
+    enum tls_role role = bytes_begins(bytes_str(address), HOST_TLS)         ? TLS_SERVES
+                         : bytes_begins(bytes_str(address), HOST_TLS_NODES) ? TLS_ADMITS
+                                                                            : TLS_NONE;
+    if (role) address = strrchr(address, '/') + 1;
+    if ((role && !h->tls) || !host_address_parse(address, &a, &size)) return -EINVAL;
     int error = conn_listen_socket(&a, size, h->ops->socket_flags, &fd);
     if (error) return error;
 
     struct io_listener *l = mem_zalloc(sizeof *l);
-    *l = (struct io_listener){.host = h, .handler = handler, .ctx = ctx, .fd = fd};
+    *l = (struct io_listener){.host = h, .handler = handler, .ctx = ctx, .fd = fd, .role = role};
     list_push(&h->listeners, &l->link);
     *out = l; /* accepting begins in the next step */
     return 0;
@@ -516,7 +542,7 @@ static void conn_step(struct host *h, struct conn *c)
     case CONN_STARTING:
         if (c->error)
             conn_finish(h, c, c->error);
-        else if (!c->looking)
+        else if (!c->lent)
             conn_start(h, c);
         break;
     case CONN_CONNECTING:
@@ -525,7 +551,7 @@ static void conn_step(struct host *h, struct conn *c)
     case CONN_OPEN:
         if (c->error)
             conn_finish(h, c, c->error);
-        else
+        else if (!c->lent)
             conn_step_open(h, c);
         break;
     case CONN_FLUSHING:
@@ -554,6 +580,7 @@ void conn_step_all(struct host *h, uint64_t now)
     for (struct list *link; (link = list_pop(&ready));)
         conn_step(h, LIST_OF(link, struct conn, ready));
 
+    secure_step_all(h, now);
     while (!list_empty(
         &h->closing)) { /* in order of their deadlines: the time allowed is the same for all */
         struct conn *c = LIST_OF(h->closing.next, struct conn, life);
@@ -572,6 +599,9 @@ uint64_t conn_deadline(struct host *h)
 {
     uint64_t deadline = UINT64_MAX;
     if (!list_empty(&h->closing)) deadline = LIST_OF(h->closing.next, struct conn, life)->deadline;
+    if (!list_empty(&h->shaking) &&
+        LIST_OF(h->shaking.next, struct conn, life)->deadline < deadline)
+        deadline = LIST_OF(h->shaking.next, struct conn, life)->deadline;
     for (struct list *link = h->listeners.next; link != &h->listeners; link = link->next) {
         const struct io_listener *l = LIST_OF(link, struct io_listener, link);
         if (!l->armed && l->paused_until < deadline)
@@ -585,5 +615,6 @@ void conn_drop_all(struct host *h)
     while (!list_empty(&h->listeners))
         conn_unlisten(&h->io, LIST_OF(h->listeners.next, struct io_listener, link));
     while (!list_empty(&h->closing)) conn_kill(h, LIST_OF(h->closing.next, struct conn, life));
+    while (!list_empty(&h->shaking)) conn_kill(h, LIST_OF(h->shaking.next, struct conn, life));
     while (!list_empty(&h->conns)) conn_kill(h, LIST_OF(h->conns.next, struct conn, life));
 }

@@ -136,12 +136,14 @@ void host_log(struct host *h, const char *format, ...)
 
 /* ---- birth and death ---- */
 
-static void host_raise_descriptors(void)
+/* Returns how many of them connections may have: files need the rest. */
+static uint64_t host_raise_descriptors(void)
 {
     struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == limit.rlim_max) return;
-    limit.rlim_cur = limit.rlim_max;
-    (void)setrlimit(RLIMIT_NOFILE, &limit);
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return UINT64_MAX;
+    if (setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}) == 0)
+        limit.rlim_cur = limit.rlim_max;
+    return limit.rlim_cur > 1024 ? limit.rlim_cur - 384 : limit.rlim_cur * 5 / 8;
 }
 
 static int host_start_poller(struct host *h, enum host_backend backend, char *error,
@@ -173,7 +175,7 @@ static int host_start_poller(struct host *h, enum host_backend backend, char *er
 static void host_init_lists(struct host *h)
 {
     struct list *all[] = {&h->conns,     &h->closing,        &h->dead, &h->dirty, &h->ready,
-                          &h->listeners, &h->dead_listeners, &h->held, &h->files};
+                          &h->listeners, &h->dead_listeners, &h->held, &h->files, &h->shaking};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
 }
 
@@ -190,6 +192,7 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     h->pool = pool_new(options->pool_threads ? options->pool_threads : 2, false, host_pool_wake, h);
     h->asked_pool = pool_new(2, false, host_pool_wake, h);
     h->file_pool = pool_new(2, false, host_pool_wake, h);
+    h->tls_pool = pool_new(1, false, host_pool_wake, h);
     h->name_pool = pool_new(1, false, host_pool_wake, h);
     h->batch_pool =
         pool_new(options->batch_threads ? options->batch_threads : 2, true, host_pool_wake, h);
@@ -201,7 +204,7 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
         goto fail;
     }
     prng_init(&h->prng, seed);
-    host_raise_descriptors();
+    h->conns_max = host_raise_descriptors();
     if (!fault_parse(&h->fault, options->fault, error, error_size)) goto fail;
     if (options->data_dir && files_start(h, options->data_dir, error, error_size) != 0) goto fail;
     h->writes = options->writes;
@@ -219,7 +222,7 @@ void host_free(struct host *h)
 {
     if (!h) return;
     ASSERT(!h->entered || pthread_equal(h->thread, pthread_self()));
-    pool_free(h->name_pool); /* connections wait for it */
+    pool_free(h->name_pool), pool_free(h->tls_pool); /* connections wait for them */
     if (h->poller) {
         conn_drop_all(h);
         h->ops->stop(h);
@@ -231,6 +234,8 @@ void host_free(struct host *h)
     pool_free(h->asked_pool);
     pool_free(h->file_pool);
     files_stop(h);
+    tls_context_free(h->tls);
+    buf_deinit(&h->plain);
     pthread_mutex_destroy(&h->files_mutex);
     for (unsigned i = 0; i < h->spares; i++) buf_deinit(&h->spare[i]);
     if (h->wake_fd >= 0) close(h->wake_fd);
@@ -271,6 +276,7 @@ static void host_collect(struct host *h)
     pool_collect(h->asked_pool);
     pool_collect(h->file_pool);
     pool_collect(h->name_pool);
+    pool_collect(h->tls_pool);
 }
 
 void host_run(struct host *h)

@@ -49,6 +49,25 @@ void host_run(struct host *h);
 /* Any thread or signal handler: host_run returns after the present turn. */
 void host_stop(struct host *h);
 
+/* Before the address of a listener: it speaks TLS, to clients; or to who shows a node's
+ * certificate. */
+#define HOST_TLS       "tls://"
+#define HOST_TLS_NODES "mtls://"
+
+enum host_certs { HOST_CERTS_NO, HOST_CERTS_YES, HOST_CERTS_OPTIONAL };
+
+struct host_tls {
+    const char *cert_file, *key_file; /* PEM; the chain follows the certificate */
+    const char *ca_file, *crl_file;   /* by which others' are judged; may be NULL */
+    enum host_certs client_certs;     /* must clients show one? */
+    bool certs_name_users;            /* its common name becomes io_conn.certified */
+    bool cluster;                     /* whoever is dialled is a node, and speaks TLS */
+};
+/* Reads the files, for connections from now on; *ends_s: when the certificate does, since 1970.
+ * False: a line is in `error`, and all is as it was. */
+bool host_tls(struct host *h, const struct host_tls *options, int64_t *ends_s, char *error,
+              size_t error_size);
+
 /* The port a listener got, for one that asked for port 0. */
 uint16_t host_listener_port(const struct io_listener *l);
 

@@ -24,6 +24,7 @@
 #include "base/prng.h"
 #include "host/host.h"
 #include "host/pool.h"
+#include "host/tls.h"
 
 #include <netinet/in.h>
 #include <pthread.h>
@@ -75,7 +76,9 @@ struct conn {
     bool recv_stopping : 1;     /* uring: and it is being cancelled */
     bool readable : 1;          /* epoll: there may be something to read */
     bool hung_up : 1;           /* epoll: read on until the end of stream */
-    bool looking : 1;           /* its host's name is being looked up (names.c) */
+    bool lent : 1;              /* to a thread: for its host's name (names.c), or a handshake */
+    bool untold : 1;            /* its handler knows nothing of it yet */
+    struct secure *secure;      /* NULL: it speaks no TLS */
     union host_address address; /* to connect to */
     struct list dirty;          /* in host.dirty: flush it at the end of the turn */
     struct list ready;          /* in host.ready: conn_step it in the next turn */
@@ -93,6 +96,7 @@ struct io_listener {
     const struct io_handler *handler;
     void *ctx;
     int fd;
+    enum tls_role role;
     bool armed, stopped;
     uint64_t paused_until; /* 0: accepting */
     struct list link;      /* in host.listeners, or .dead_listeners */
@@ -178,6 +182,7 @@ struct host {
     struct list held; /* file operations whose report is due later (struct files_held) */
     struct buf spare[HOST_SPARES];
     unsigned spares;
+    uint64_t conns_max;      /* beyond it those go that their handlers do not count */
     struct pool *pool;       /* io_work */
     struct pool *batch_pool; /* ... that is `batch` */
     struct pool *asked_pool; /* ... that is `asked` */
@@ -185,6 +190,14 @@ struct host {
     struct pool *file_pool;  /* file_pool.c: never behind slow work */
     enum host_writes writes; /* AUTO: by threads for a while after computed_at */
     uint64_t computed_at;    /* when work that is `batch` was last given out; 0: never */
+    struct tls_context *tls; /* from here on: secure.c */
+    enum tls_role dials;
+    struct pool *tls_pool;
+    struct list shaking; /* by their deadlines */
+    unsigned handshakes;
+    uint64_t tls_warn_at;
+    struct buf plain; /* of what has just come */
+
     struct fault fault;
     int dir_fd, lock_fd;         /* -1: no files */
     pthread_mutex_t files_mutex; /* over `files`: any thread opens and closes */
@@ -222,7 +235,7 @@ void conn_broken(struct conn *c, int error); /* -errno; told to the client in a 
 void conn_sent(struct conn *c, size_t size);
 static inline bool conn_reading(const struct conn *c)
 {
-    return !c->eof &&
+    return !c->eof && !c->lent &&
            (c->state == CONN_OPEN ? !c->paused || io_conn_keeps(&c->io)
                                   : c->state == CONN_FLUSHING || c->state == CONN_LINGERING);
 }
@@ -230,6 +243,13 @@ static inline void conn_make_ready(struct host *h, struct conn *c)
 {
     if (list_empty(&c->ready)) list_push(&h->ready, &c->ready);
 }
+
+/* For secure.c. */
+void conn_take(struct conn *c, struct bytes plain);
+void conn_refuse(struct host *h, struct conn *c,
+                 int error); /* ends it, behind what waits to be sent */
+struct buf conn_buf_take(struct host *h);
+void conn_buf_give(struct host *h, struct buf *b);
 
 /* For host.c. */
 void conn_step_all(struct host *h, uint64_t now);
@@ -245,6 +265,14 @@ struct io_conn *conn_connect(struct io *io, const char *address, const struct io
 void conn_close(struct io *io, struct io_conn *c, bool flush);
 void conn_pause(struct io *io, struct io_conn *c, bool paused);
 void conn_dirty(struct io *io, struct io_conn *c);
+
+/* ---- secure.c ---- */
+
+void secure_begin(struct host *h, struct conn *c, enum tls_role role);
+void secure_received(struct conn *c, struct bytes in);
+void secure_seal(struct conn *c); /* fills `sending`, if that is empty; counts io.sending anew */
+void secure_step_all(struct host *h, uint64_t now);
+void secure_free(struct secure *s); /* may be NULL */
 
 /* ---- turns.c ---- */
 

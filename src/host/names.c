@@ -32,7 +32,7 @@ static void lookup_finish(struct pool_job *job)
 {
     struct lookup *l = (struct lookup *)job;
     struct conn *c = l->conn;
-    c->looking = false; /* a dead one may be freed now */
+    c->lent = false; /* a dead one may be freed now */
     c->address = l->address;
     if (!l->address.any.sa_family)
         conn_broken(c, -EHOSTUNREACH);
@@ -44,7 +44,7 @@ static void lookup_finish(struct pool_job *job)
 static void lookup_drop(struct pool_job *job)
 {
     struct lookup *l = (struct lookup *)job;
-    l->conn->looking = false;
+    l->conn->lent = false;
     mem_free(l);
 }
 
@@ -61,7 +61,7 @@ bool names_look(struct host *h, struct conn *c, const char *address)
     (void)snprintf(l->host, sizeof l->host, "%.*s", (int)(colon - address), address);
     (void)snprintf(l->port, sizeof l->port, "%d", (int)port);
     (void)snprintf(c->io.peer, sizeof c->io.peer, "%s", address);
-    c->looking = true;
+    c->lent = true;
     pool_push(h->name_pool, &l->job);
     return true;
 }

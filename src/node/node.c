@@ -142,12 +142,13 @@ static const struct call_hooks call_hooks = {
 static const struct fleet_hooks fleet_hooks = {.job_frame = job_on_frame,
                                                .post_frame = post_on_frame,
                                                .peer_lost = post_peer_lost,
-                                               .report = status_report};
+                                               .report = status_report,
+                                               .users = auth_take_users};
 
 static bool listen_on(struct node *n, const char *address, const struct io_handler *h,
                       struct io_listener **out, char *error, size_t error_size)
 {
-    int result = io_listen(n->io, address, h, n, out);
+    int result = address ? io_listen(n->io, address, h, n, out) : 0;
     if (result == 0) return true;
     snprintf(error, error_size, "cannot listen on %s: %s; is another process using it?", address,
              strerror(-result));
@@ -179,7 +180,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->learns);
     list_init(&n->askers);
     list_init(&n->door.visitors);
-    if (config->password) n->password = buf_copy(bytes_str(config->password));
+    list_init(&n->access.monitors);
+    list_init(&n->scrapers);
     list_init(&n->traces);
     list_init(&n->txns);
     list_init(&n->cuts);
@@ -212,6 +214,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
 
     n->cache = space_cache_new(n->config.cache_bytes);
     budget_set(n, n->config.budget_bytes);
+    if (!auth_init(n, error, error_size)) goto fail;
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
     post_init(n);
@@ -221,6 +224,9 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     const char *client = config->bind_client ? config->bind_client : n->listen;
     if (!listen_on(n, peer, &peer_in_handler, &n->peer_listener, error, error_size)) goto fail;
     if (!listen_on(n, client, &client_handler, &n->client_listener, error, error_size)) goto fail;
+    if (!listen_on(n, config->bind_tls, &client_handler, &n->tls_listener, error, error_size) ||
+        !listen_on(n, config->bind_http, &http_handler, &n->http_listener, error, error_size))
+        goto fail;
     if (knows) node_identified(n);
     if (knows && n->identity.founded && !n->identity.past) node_take_part(n);
     io->client = (struct io_client){node_turn, n};
@@ -241,6 +247,8 @@ void node_free(struct node *n)
     n->dead = true;
     n->io->client = (struct io_client){0};
     if (n->client_listener) io_unlisten(n->io, n->client_listener);
+    if (n->tls_listener) io_unlisten(n->io, n->tls_listener);
+    http_free(n);
     if (n->peer_listener) io_unlisten(n->io, n->peer_listener);
     while (!list_empty(&n->clients)) {
         struct client *c = LIST_OF(n->clients.next, struct client, link);
@@ -281,7 +289,7 @@ void node_free(struct node *n)
     view_deinit(&n->view);
     script_deinit(n);
     scrub_free(n);
-    buf_deinit(&n->password);
+    auth_deinit(n);
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);
     trace_use(NULL);
@@ -296,4 +304,9 @@ bool node_wants_stop(const struct node *n)
 bool node_wants_restart(const struct node *n)
 {
     return n->restart_asked && !n->shutdown_asked;
+}
+
+struct node_outside *node_outside(struct node *n)
+{
+    return &n->outside;
 }

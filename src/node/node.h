@@ -55,7 +55,15 @@ struct node_config {
     bool redirect;     /* answer -MOVED for keys that are led elsewhere, instead of forwarding */
     struct bytes secret; /* that nodes prove to each other; borrowed until node_free; empty: none */
     const char *password; /* of clients (requirepass); may be NULL */
-    bool clients_stay;    /* none is told the address of another node to move to */
+    const char *rescue;   /* the password of who may repair the users; may be NULL */
+    /* Reads the file of users into `text`, or writes it; 0 or a negative errno. NULL: there is
+     * none. */
+    int (*users_file)(void *ctx, bool write, struct buf *text);
+    void (*audit)(void *ctx, struct bytes line); /* of JSON, with its end; may be NULL */
+    const char *bind_tls, *bind_http;            /* where it listens too; NULL: it does not */
+    int tls_shift;             /* on all nodes the port for TLS is so far from the plain one */
+    struct bytes other_secret; /* is taken too, from who dials */
+    bool clients_stay;         /* none is told the address of another node to move to */
     bool
         hold_level; /* it says that it can no more than the version before, so that can come back */
     bool protected_mode;        /* without a password only clients on this machine are served */
@@ -137,6 +145,13 @@ bool node_survivors(struct io *io, struct engine *e, struct node_survivor **out,
 /* From now on this replica alone is the group: with the next start it goes on with all that it has,
  * and others are made of it. 0 or a negative errno. */
 int node_recover(struct io *io, struct engine *e, const struct node_survivor *s, int64_t now_ms);
+
+/* What only the program around it knows, for INFO, status and metrics. */
+struct node_outside {
+    int64_t certificate_ends_s; /* since 1970; 0: it has none */
+    uint64_t audit_lost;        /* bytes that could not be written */
+};
+struct node_outside *node_outside(struct node *n);
 
 /* Hands its leaderships over, and asks for none. */
 void node_resign(struct node *n);

@@ -153,6 +153,8 @@ static void slow_part(struct node *n)
     n->log_stuck = room == LOG_ROOM_NONE;
     groups_slow(n);
     request_deadlines(n);
+    auth_slow(n);
+    http_slow(n);
     clients_slow(n);
     cuts_slow(n);
     job_calls_slow(n);

@@ -1,5 +1,6 @@
 /* COMMAND and HELP: what the table says, for clients; and the reference page, for people. */
 #include "redis/docs.h"
+#include "redis/user.h"
 #include "redis/types.h"
 #include "base/assert.h"
 
@@ -66,7 +67,7 @@ static void reply_names(const struct names *n, struct reply *out)
 
 static bool moves_keys(const struct command *c)
 {
-    return c->keys || c->flags & CMD_NUMKEYS;
+    return c->keys || c->flags & (CMD_NUMKEYS | CMD_ROAMS);
 }
 
 static struct names flag_names(const struct command *c)
@@ -89,25 +90,9 @@ static struct names flag_names(const struct command *c)
 static struct names category_names(const struct command *c)
 {
     struct names n = {0};
-    name_if(&n, strcmp(c->group, "generic") == 0, "@keyspace");
-    name_if(&n, c->flags & CMD_READONLY, "@read");
-    name_if(&n, c->flags & CMD_WRITE, "@write");
-    name_if(&n, strcmp(c->group, "string") == 0, "@string");
-    name_if(&n, strcmp(c->group, "hash") == 0, "@hash");
-    name_if(&n, strcmp(c->group, "list") == 0, "@list");
-    name_if(&n, strcmp(c->group, "set") == 0, "@set");
-    name_if(&n, strcmp(c->group, "sorted-set") == 0, "@sortedset");
-    name_if(&n, strcmp(c->group, "geo") == 0, "@geo");
-    name_if(&n, strcmp(c->group, "stream") == 0, "@stream");
-    name_if(&n, strcmp(c->group, "bitmap") == 0, "@bitmap");
-    name_if(&n, strcmp(c->group, "hyperloglog") == 0, "@hyperloglog");
-    name_if(&n, strcmp(c->group, "transactions") == 0, "@transaction");
-    name_if(&n, strcmp(c->group, "scripting") == 0, "@scripting");
-    name_if(&n, strcmp(c->group, "connection") == 0, "@connection");
-    name_if(&n, strcmp(c->group, "pubsub") == 0, "@pubsub");
-    name_if(&n, c->flags & CMD_ADMIN, "@admin");
-    name_if(&n, c->flags & CMD_ADMIN, "@dangerous");
-    name_if(&n, true, c->flags & CMD_FAST ? "@fast" : "@slow");
+    uint32_t in = needs_categories(c);
+    for (unsigned i = 2; i < NEEDS_CATEGORIES + 2; i++) /* @slow comes last */
+        name_if(&n, in >> i % NEEDS_CATEGORIES & 1, needs_category_name(i % NEEDS_CATEGORIES));
     return n;
 }
 

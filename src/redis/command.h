@@ -48,6 +48,7 @@ enum cmd_flag {
     CMD_SCRIPTED = 1 << 25,  /* a local one that scripts may call all the same */
     CMD_PUBLISH = 1 << 26,   /* has no keys, and leaves a notice in any view (redis/notice.h) */
     CMD_LISTENING = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
+    CMD_PAUSED = 1 << 28,    /* only reads, but writes in Redis: CLIENT PAUSE WRITE holds it back */
 };
 
 /* The few that a node does something about, beside running them. */
@@ -65,6 +66,8 @@ enum cmd_kind {
     CMD_IS_SCRIPT_EXISTS,
     CMD_IS_SCRIPT_FLUSH,
     CMD_IS_RESTORE,
+    CMD_IS_SUBSCRIBE,
+    CMD_IS_PSUBSCRIBE,
     CMD_IS_ECHO, /* or PING. These are CMD_SCRIPTED */
     CMD_IS_TIME,
     CMD_IS_SELECT,

@@ -1,6 +1,7 @@
 /* A view's `facts`: facts:1 · db:1 · key blob, one after another. */
 #include "redis/events.h"
-#include "redis/notice.h"
+#include "redis/user.h"
+#include "shard/keys.h"
 #include "redis/outcome.h"
 
 #include <stdio.h>
@@ -40,6 +41,19 @@ static void publish(struct view *v, const char *space, struct bytes name, struct
         v->audience->count(v->audience, TOPIC_CHANNEL, buf_bytes(&channel)))
         notice_put(&v->notices, &(struct notice){TOPIC_CHANNEL, buf_bytes(&channel), message});
     buf_deinit(&channel);
+}
+
+bool events_may_hear(const struct user *u, const struct notice *n)
+{
+    bool space = bytes_begins(n->channel, "__keyspace@");
+    if (!space && !bytes_begins(n->channel, "__keyevent@")) return true;
+    struct reader r = reader_of(n->channel);
+    unsigned db = 0;
+    (void)reader_take(&r, strlen("__keyspace@"));
+    for (uint8_t digit; (digit = reader_u8(&r)) != '_' && !r.bad;) db = db * 10 + digit - '0';
+    (void)reader_take(&r, strlen("_:"));
+    return db < KEYS_DATABASES &&
+           user_may_read(u, (uint8_t)db, space ? bytes_of(r.at, reader_left(&r)) : n->message);
 }
 
 void events_tell(struct view *v, char class, const char *name, struct bytes key)

@@ -5,9 +5,7 @@
 #ifndef SYNOD_REDIS_EVENTS_H
 #define SYNOD_REDIS_EVENTS_H
 
-#include "redis/command.h"
-
-#define EVENTS_LEVEL 1 /* of the cluster */
+#include "redis/notice.h"
 
 enum event_fact {
     EVENT_WROTE = 1 << 0,
@@ -23,6 +21,9 @@ enum event_fact {
 /* The setting's letters as bits, which a view has in `events`. False: there is no such letter. */
 bool events_parse(struct bytes letters, uint16_t *events);
 void events_format(uint16_t events, struct buf *out);
+
+/* False: it tells of a key that this user may not read. */
+bool events_may_hear(const struct user *u, const struct notice *n);
 
 /* Tells of one at once, if its class, a letter, is on and somebody listens. */
 void events_tell(struct view *v, char class, const char *name, struct bytes key);

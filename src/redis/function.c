@@ -48,7 +48,7 @@ struct adding {
     struct view *v;
     enum policy policy;
     struct buf error;
-    bool missed;
+    bool missed, restores;
     struct script_counts counts;
     struct buf rows; /* blobs: name, row; of those that come */
 };
@@ -90,10 +90,14 @@ static bool clash_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
+#define ERR_ARITY "ERR unknown subcommand or wrong number of arguments for '%s'. Try FUNCTION HELP."
+
 static void put_exists(struct adding *a, struct bytes name)
 {
-    buf_printf(&a->error, "ERR Library '%.*s' already exists", (int)name.size,
-               (const char *)name.data);
+    buf_printf(&a->error,
+               a->restores ? "ERR Library %.*s already exists"
+                           : "ERR Library '%.*s' already exists",
+               (int)name.size, (const char *)name.data);
 }
 
 /* Those that come may clash with each other, too. */
@@ -223,7 +227,7 @@ static void restore(struct view *v, const struct cmd_args *a, struct reply *out)
     struct adding adding;
     enum policy policy = APPEND;
     if (a->count > 4) {
-        reply_error(out, "ERR wrong number of arguments for 'function|restore' command");
+        reply_errorf(out, ERR_ARITY, "restore");
         return;
     }
     if (a->count == 4 && bytes_equal_nocase(a->v[3], "replace"))
@@ -236,6 +240,7 @@ static void restore(struct view *v, const struct cmd_args *a, struct reply *out)
         return;
     }
     if (!adding_begin(&adding, v, policy)) return;
+    adding.restores = true;
     if (!function_dump_read(a->v[2], add, &adding) && !adding.missed && !adding.error.size)
         buf_append_bytes(&adding.error, BYTES("ERR DUMP payload version or checksum are wrong"));
     if (adding_end(&adding, out)) reply_ok(out);
@@ -267,6 +272,7 @@ static void delete (struct view *v, const struct cmd_args *a, struct reply *out)
 static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct script_counts counts;
+    if (a->count > 3) return reply_errorf(out, ERR_ARITY, "flush");
     if (!script_flush_checks(a, out, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")) return;
     if (!script_counts_get(v, &counts) || !script_rows_delete(v, 'f')) return;
     counts.libraries = 0;

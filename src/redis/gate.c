@@ -1,8 +1,27 @@
 #include "redis/gate.h"
+#include "redis/users.h"
 #include "redis/multi.h"
 #include "redis/once.h"
 
 #define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
+
+static bool has_rights(const struct gate *g, const struct command *c, const struct cmd_args *a,
+                       struct reply *out)
+{
+    struct denial d = user_judge(g->user, c, a, g->db);
+    const struct users *all = g->user->among;
+    struct buf text = {0};
+    if (!d.kind) return true;
+    if (all->denied)
+        all->denied(all->ctx, g->user, &d,
+                    g->way == GATE_SCRIPT   ? "lua"
+                    : g->way == GATE_CLIENT ? "toplevel"
+                                            : "multi");
+    denial_explain(g->user, &d, &text);
+    reply_errorf(out, "NOPERM %.*s", (int)text.size, text.data);
+    buf_deinit(&text);
+    return false;
+}
 
 /* What holds whichever way it comes. */
 static bool may_ask(const struct gate *g, const struct command *c, const struct cmd_args *a,
@@ -12,7 +31,7 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
         return command_unknown(a, out), false;
     if (!command_check_arity(c, a, out)) return false;
     if (g->stranger && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
-    if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & CMD_JOINED))
+    if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_JOINED | CMD_ADMIN)))
         return REFUSE(TEXT_NOT_JOINED);
     if (g->listens && !(c->flags & CMD_LISTENING))
         return REFUSE("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
@@ -22,7 +41,7 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
         return REFUSE("ERR '%s' is there once all nodes are upgraded: it needs level %u, and the "
                       "cluster is at %u (INFO server)",
                       c->name, c->level, g->level);
-    return true;
+    return !g->user || has_rights(g, c, a, out);
 }
 
 /* What the node answers itself it must answer at once: a reply that comes later would stand beside

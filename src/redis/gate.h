@@ -11,11 +11,13 @@ enum gate_way { GATE_CLIENT, GATE_MULTI, GATE_BEGIN, GATE_SCRIPT, GATE_PEER };
 
 struct gate {
     enum gate_way way;
-    bool read_only; /* BEGIN READ ONLY, EVAL_RO */
-    uint8_t level;  /* of the cluster */
-    bool stranger;  /* has not given the password */
-    bool listens;   /* has subscribed, and speaks RESP2 */
-    bool unjoined;  /* the node knows no groups yet */
+    bool read_only;          /* BEGIN READ ONLY, EVAL_RO */
+    uint8_t level;           /* of the cluster */
+    bool stranger;           /* has not given the password */
+    bool listens;            /* has subscribed, and speaks RESP2 */
+    bool unjoined;           /* the node knows no groups yet, and no users */
+    const struct user *user; /* NULL: may do anything */
+    uint8_t db;
 };
 
 #define TEXT_NOT_JOINED "CLUSTERDOWN this node has not joined its cluster yet; see its log"

@@ -383,7 +383,7 @@ const struct command hll_commands[] = {
         "O(1) for each element",
         "Count elements in a HyperLogLog; 1 if its estimate may have changed",
         "key [element [element ...]]"),
-    HLL("pfcount", -2, CMD_READONLY, 1, -1, hll_pfcount, "2.8.9",
+    HLL("pfcount", -2, CMD_READONLY | CMD_PAUSED, 1, -1, hll_pfcount, "2.8.9",
         "O(N) where N is the number of keys",
         "About how many different elements HyperLogLogs have counted, all together",
         "key [key ...]"),

@@ -9,6 +9,8 @@
 #include "redis/types.h"
 #include "shard/keys.h"
 
+#include <stdio.h>
+
 /* ---- existence ---- */
 
 /* DEL, UNLINK key [key ...] -> how many were there. The elements of collections are dropped later
@@ -365,22 +367,34 @@ static const char *collection_encoding(struct view *v, const struct object *o)
 }
 
 /* OBJECT ENCODING key: what Redis would call it. */
+static const char *encoding_of(struct view *v, struct object *o)
+{
+    int64_t n;
+    if (o->type == OBJECT_HASH) return hash_encoding(v, o);
+    if (o->type >= OBJECT_LIST) return collection_encoding(v, o);
+    return bytes_to_i64(o->string, &n) ? "int" : content_size(o) <= EMBSTR_BYTES ? "embstr" : "raw";
+}
+
 static void cmd_object_encoding(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    const char *name;
-    int64_t n;
     if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
-    if (o.type == OBJECT_HASH)
-        name = hash_encoding(v, &o);
-    else if (o.type >= OBJECT_LIST)
-        name = collection_encoding(v, &o);
-    else if (bytes_to_i64(o.string, &n))
-        name = "int";
-    else
-        name = content_size(&o) <= EMBSTR_BYTES ? "embstr" : "raw";
+    const char *name = encoding_of(v, &o);
     if (!v->missed) reply_bulk_str(out, name);
+}
+
+static void cmd_debug_object(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    char line[128];
+    if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
+    if (o.type == OBJECT_NONE) return reply_error(out, ERR_NO_KEY);
+    const char *name = encoding_of(v, &o);
+    if (v->missed) return;
+    snprintf(line, sizeof line, "Value at:0x%llx refcount:1 encoding:%s slot:%u",
+             (unsigned long long)o.objid, name, o.slot);
+    reply_simple(out, line);
 }
 
 static void cmd_object_refcount(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -454,14 +468,6 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
 
 /* ---- the whole key space ---- */
 
-/* DBSIZE: the group's part of the sum. Keys that are expired but not deleted yet count, as in
- * Redis. */
-static void cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
-{
-    (void)a;
-    reply_i64(out, view_keys(v));
-}
-
 /* FLUSHALL [ASYNC|SYNC]: one effect for the whole group; the space is given back later
  * either way. */
 static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -501,8 +507,12 @@ const struct command keys_commands[] = {
      .summary = "Copies a key's value and expiry to another key",
      .syntax = "source destination [DB destination-db] [REPLACE]"},
     {"dbsize", NULL, 1, CMD_READONLY | CMD_FAST | CMD_WALK, .spread = CMD_SPREAD_SUM,
-     .fn = cmd_dbsize, .group = "server", .since = "1.0.0", .complexity = "O(1) in each group",
+     .fn = scan_cmd_dbsize, .group = "server", .since = "1.0.0", .complexity = "O(1) in each group",
      .summary = "Returns the number of keys", .syntax = ""},
+    {"object", "debug", 3, CMD_READONLY | CMD_ADMIN | CMD_NOSCRIPT, 2, 2, 1, .fn = cmd_debug_object,
+     .group = "server", .since = "1.0.0", .complexity = "O(1)",
+     .summary = "How a key is stored: the id of its rows, if it has any, and its slot",
+     .syntax = "key"},
     {"del", NULL, -2, CMD_WRITE, KEYS_ALL, .fn = cmd_del, .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys", .summary = "Deletes keys",
      .syntax = "key [key ...]"},

@@ -38,22 +38,22 @@ static void cmd_spublish(struct view *v, const struct cmd_args *a, struct reply 
     publish(v, TOPIC_SHARD, a, out);
 }
 
-#define ROW(name, parent, arity, flags, fn, since, complexity, summary, syntax)                    \
+#define ROW(name, parent, arity, flags, fn, since, complexity, summary, syntax, ...)               \
     {                                                                                              \
         name, parent, arity, flags, 0, 0, 0, CMD_SPREAD_NONE, fn, "pubsub", since, complexity,     \
-            summary, syntax, .level = 1                                                            \
+            summary, syntax, .level = 1, __VA_ARGS__                                               \
     }
-#define LISTEN(name, arity, since, summary, syntax)                                                \
+#define LISTEN(name, arity, since, summary, syntax, ...)                                           \
     ROW(name, NULL, arity,                                                                         \
         CMD_LOCAL | CMD_JOINED | CMD_LISTENING | CMD_NOMULTI | CMD_NOBEGIN | CMD_NOSCRIPT, NULL,   \
-        since, "O(N) where N is the number of names", summary, syntax)
+        since, "O(N) where N is the number of names", summary, syntax, __VA_ARGS__)
 #define ASK(name, arity, since, summary, syntax)                                                   \
     ROW(name, "pubsub", arity, CMD_LOCAL, NULL, since, "O(N) where N is the number of names",      \
         summary, syntax)
 
 const struct command notice_commands[] = {
-    LISTEN("psubscribe", -2, "2.0.0", "Listens to the channels that match",
-           "pattern [pattern ...]"),
+    LISTEN("psubscribe", -2, "2.0.0", "Listens to the channels that match", "pattern [pattern ...]",
+           .kind = CMD_IS_PSUBSCRIBE),
     ROW("publish", NULL, 3, CMD_PUBLISH | CMD_FAST, cmd_publish, "2.0.0",
         "O(N + M) for N subscribers and M patterns",
         "Sends a message to who listens, at any node; how many do", "channel message"),
@@ -71,9 +71,9 @@ const struct command notice_commands[] = {
     ROW("spublish", NULL, 3, CMD_PUBLISH | CMD_FAST, cmd_spublish, "7.0.0",
         "O(N) for N subscribers", "PUBLISH, to a shard channel", "shardchannel message"),
     LISTEN("ssubscribe", -2, "7.0.0", "Listens to shard channels, of any slots and at any node",
-           "shardchannel [shardchannel ...]"),
+           "shardchannel [shardchannel ...]", .kind = CMD_IS_SUBSCRIBE),
     LISTEN("subscribe", -2, "2.0.0", "Listens to channels; answered once all nodes know",
-           "channel [channel ...]"),
+           "channel [channel ...]", .kind = CMD_IS_SUBSCRIBE),
     LISTEN("sunsubscribe", -1, "7.0.0", "Listens to these shard channels no more, or to none",
            "[shardchannel [shardchannel ...]]"),
     LISTEN("unsubscribe", -1, "2.0.0", "Listens to these channels no more, or to none",

@@ -1,4 +1,5 @@
 #include "redis/once.h"
+#include "redis/user.h"
 #include "redis/events.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -145,6 +146,12 @@ static void kept_put(struct view *v, struct bytes row, const struct kept *k)
     buf_deinit(&value), buf_deinit(&index);
 }
 
+/* A part of each fingerprint: nobody gets the answer of another user, or database. */
+static uint64_t asker_of(const struct view *v)
+{
+    return (v->user ? (uint64_t)v->user->id << 8 : 0) + v->db;
+}
+
 static void kept_answer(const struct kept *k, uint64_t print, struct reply *out)
 {
     if (k->fingerprint != print)
@@ -186,7 +193,8 @@ static void once(struct view *v, const struct cmd_args *a, struct reply *out, bo
         buf_deinit(&row);
         return;
     }
-    uint64_t print = fingerprint(c, &request) + v->db;
+    uint64_t print = fingerprint(c, &request) + asker_of(v);
+
     bool blind = !v->locks && MUTANT(MUTANT_ONCE_UNREAD);
     enum view_result found = blind ? VIEW_ABSENT : kept_get(v, buf_bytes(&row), &kept);
     if (found == VIEW_FOUND)
@@ -215,14 +223,15 @@ enum view_result once_commit(struct view *v, struct bytes row, struct reply *out
     struct kept kept;
     size_t before = out->out->size;
     enum view_result found = kept_get(v, row, &kept);
-    if (found == VIEW_FOUND && kept.fingerprint != PRINT_COMMIT + v->db)
+    if (found == VIEW_FOUND && kept.fingerprint != PRINT_COMMIT + asker_of(v))
         reply_error(out, ERR_OTHER);
     else if (found != VIEW_MISS)
         reply_ok(out);
     if (found == VIEW_ABSENT && !MUTANT(MUTANT_ONCE_UNKEPT)) {
         struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
         uint64_t expire_ms = (uint64_t)(v->now_ms + ONCE_KEEP_MS);
-        kept_put(v, row, &(struct kept){expire_ms, PRINT_COMMIT + v->db, out->version, reply});
+        kept_put(v, row,
+                 &(struct kept){expire_ms, PRINT_COMMIT + asker_of(v), out->version, reply});
     }
     return found;
 }

@@ -7,6 +7,7 @@
  * group's members, the driver that moves things (node/fleet/driver.c). The others are the
  * operator's. */
 #include "base/mutant.h"
+#include "redis/users.h"
 #include "redis/events.h"
 #include "redis/multi.h"
 #include "redis/once.h"
@@ -299,7 +300,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"report", map_report}, {"target", map_target}, {"born", map_born},
                 {"leader", map_leader}, {"split", cmd_group},   {"merge", map_merge},
                 {"sealed", map_sealed}, {"open", map_open},     {"merged", map_merged},
-                {"level", map_level},   {"events", map_events}};
+                {"level", map_level},   {"events", map_events}, {"users", map_users}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);

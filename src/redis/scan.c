@@ -1,4 +1,5 @@
 #include "redis/scan.h"
+#include "redis/user.h"
 
 #include "base/assert.h"
 #include "ring/slot.h"
@@ -97,6 +98,9 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     }
     ASSERT(key.size >= KEYS_META_HEAD);
     if (!object_decode(key, value, &o)) return true;
+    if (w->view->user && !user_may_read(w->view->user, w->view->db, o.key))
+        o = (struct object){0}; /* it counts as work, and as nothing else */
+
     if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms) o.type = OBJECT_NONE;
     uint64_t place = scan_slot_place(slot) | (be64_get(key.data + 1) & HASH48_MASK) >> HASH_REST;
     w->stopped = !w->each(w->ctx, place, &o);
@@ -236,7 +240,8 @@ static bool list_one(void *ctx, uint64_t place, const struct object *o)
     struct listing *l = ctx;
     (void)place;
     if (l->count == l->limit) return false;
-    if ((o->type != OBJECT_NONE || l->all) && scan_finds(l->view, &l->options, o->key)) {
+    if ((o->type != OBJECT_NONE || (l->all && o->key.data)) &&
+        scan_finds(l->view, &l->options, o->key)) {
         reply_bulk(&l->items, o->key);
         l->count++;
     }
@@ -274,9 +279,24 @@ static bool parse_slot(struct bytes text, uint16_t *slot, struct reply *out)
 
 static bool count_one(void *ctx, uint64_t place, const struct object *o)
 {
-    (void)place, (void)o;
-    ++*(int64_t *)ctx;
+    (void)place;
+    *(int64_t *)ctx += o->key.data != NULL;
     return true;
+}
+
+static bool reads_all(const struct user *u, uint8_t db)
+{
+    return !u || (u->selector->of_all & NEED_READ && u->selector->databases >> db & 1);
+}
+
+void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    int64_t count = 0;
+    (void)a;
+    if (reads_all(v->user, v->db))
+        reply_i64(out, view_keys(v));
+    else if (scan_slots(v, scan_slot_place(v->slot_lo), v->slot_hi, count_one, &count))
+        reply_i64(out, count);
 }
 
 /* CLUSTER COUNTKEYSINSLOT slot. As in DBSIZE, keys that are expired but not deleted yet count. */

@@ -69,6 +69,7 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
 uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end);
 
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);
+void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out);

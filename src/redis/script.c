@@ -66,7 +66,9 @@ static void run(struct view *v, const struct cmd_args *a, struct script_call *ca
     call->keys = (struct cmd_args){a->v + 3, (uint32_t)keys};
     call->args = (struct cmd_args){a->v + 3 + keys, a->count - 3 - (uint32_t)keys};
     uint8_t db = v->db;
+    v->scripted = true;
     v->scripts->run(v->scripts, v, call, out);
+    v->scripted = false;
     v->db = db; /* its SELECT is its own */
 }
 

@@ -64,7 +64,8 @@ static bool split(struct bytes code, struct bytes *line, struct script_head *h)
     *line = bytes_of(code.data + 2, size - 2);
     h->there = true;
     h->body = bytes_of(end, code.size - size);
-    (void)next_word(line, &h->engine);
+    h->engine = bytes_of(line->data, 0);
+    if (!is_blank(line->data[0])) (void)next_word(line, &h->engine);
     return true;
 }
 
@@ -118,13 +119,16 @@ bool script_head_of_library(struct bytes code, struct script_head *h, struct buf
         while (!wrong && next_word(&line, &word)) {
             if (h->name.data || !option(word, "name", &h->name)) {
                 put_error(error,
-                          h->name.data ? "ERR Invalid metadata value, name argument was given "
-                                         "multiple times"
-                                       : "ERR Invalid metadata value given: %.*s",
+                          bytes_begins(word, "name=")
+                              ? "ERR Invalid metadata value, name argument was given "
+                                "multiple times"
+                              : "ERR Invalid metadata value given: %.*s",
                           word);
                 return false;
             }
         }
+        if (bytes_glob(BYTES("\"*\""), h->name, false))
+            h->name = bytes_of(h->name.data + 1, h->name.size - 2);
         if (!wrong && !h->name.data) wrong = "ERR Library name was not given";
         if (!wrong && !script_name_sound(h->name)) wrong = FUNCTION_NO_NAME;
     }

@@ -4,6 +4,7 @@
  * What patterns come to are keys that the request does not name, in any group: each is announced
  * (view_touch), as those that scripts come to, and all of a kind together. */
 #include "redis/collection.h"
+#include "redis/user.h"
 #include "redis/content.h"
 #include "redis/fields.h"
 #include "redis/types.h"
@@ -28,6 +29,7 @@ struct item {
 };
 
 struct sort {
+    const struct command *command; /* NULL: its user may do anything */
     struct view *view;
     struct pattern by, *get;
     uint32_t gets;
@@ -122,6 +124,8 @@ static bool name_key(struct sort *s, const struct pattern *p, const struct item 
     buf_append_bytes(&s->key, p->before);
     buf_append_bytes(&s->key, item_text(s, x));
     buf_append_bytes(&s->key, p->behind);
+    struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
+    if (s->command && user_judge(s->view->user, s->command, &alone, s->view->db).kind) return false;
     return s->key.size <= COMMAND_KEY_MAX;
 }
 
@@ -271,7 +275,8 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
 {
     uint64_t from, count, size = c->map[0].count;
     bool sorts = !s->has_by || s->by.named;
-    if (!sorts && s->stores && c->o.type == OBJECT_SET) /* what is stored has a known order */
+    /* What is stored, or given to a script, has a known order. */
+    if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET)
         sorts = s->alpha = true, s->has_by = false;
     cut(s, size, &from, &count);
     if (sorts) {
@@ -292,7 +297,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
 
 static void run(struct view *v, const struct cmd_args *a, bool may_store, struct reply *out)
 {
-    struct sort s = {.view = v};
+    struct sort s = {v->user ? command_find(a, NULL) : NULL, .view = v};
     struct collection c;
     struct object o;
     if (parse(&s, a, may_store, out) && object_get(v, a->v[1], &o) == OBJECT_OK) {

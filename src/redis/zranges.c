@@ -126,11 +126,19 @@ static uint64_t rank_of_bound(struct elements *e, const struct range *r, const s
 {
     struct elements_place p;
     if (r->by == BY_SCORE) return rank_of(e, b->order, (struct bytes){0}, behind);
-    /* Members are in order where scores are equal: those of the least one. */
+    if (!b->member.data) return b->order ? e->count : 0;
     if (!elements_at(e, 0, &p)) return 0;
-    uint64_t order = zset_order(zset_at(&p).score);
-    return b->member.data ? rank_of(e, order, b->member, behind)
-                          : rank_of(e, order, (struct bytes){0}, b->order);
+    uint64_t order = zset_order(zset_at(&p).score), low = 0, high = e->count;
+    if (!elements_at(e, high - 1, &p)) return 0;
+    if (order == zset_order(zset_at(&p).score)) return rank_of(e, order, b->member, behind);
+    /* Scores differ. Redis promises nothing then, but is right where members rise with them. */
+    while (low < high && elements_at(e, (low + high) / 2, &p)) {
+        if (bytes_compare(zset_at(&p).member, b->member) < (int)behind)
+            low = (low + high) / 2 + 1;
+        else
+            high = (low + high) / 2;
+    }
+    return low;
 }
 
 struct span {

@@ -25,6 +25,7 @@ uint64_t ring_row_epoch(const struct ring_row *row)
 {
     return row->type == RING_ROW_SETTINGS ? row->settings.epoch
            : row->type == RING_ROW_NODE   ? row->node.epoch
+           : row->type == RING_ROW_USERS  ? row->users.epoch
                                           : row->group.epoch;
 }
 
@@ -87,9 +88,12 @@ void ring_row_encode(const struct ring_row *row, struct buf *out)
 {
     buf_u8(out, ROW_VERSION);
     buf_u8(out, row->type);
-    if (row->type == RING_ROW_SETTINGS) settings_put(&row->settings, out);
-    if (row->type == RING_ROW_NODE) node_put(&row->node, out);
-    if (row->type == RING_ROW_GROUP) group_put(&row->group, out);
+    switch (row->type) {
+    case RING_ROW_SETTINGS: settings_put(&row->settings, out); break;
+    case RING_ROW_NODE: node_put(&row->node, out); break;
+    case RING_ROW_USERS: buf_varint(out, row->users.epoch), buf_blob(out, row->users.list); break;
+    default: group_put(&row->group, out);
+    }
 }
 
 static void text(struct reader *r, char *to, size_t size)
@@ -176,6 +180,10 @@ bool ring_row_decode(struct bytes in, struct ring_row *row)
     case RING_ROW_SETTINGS: settings_get(&r, version, &row->settings); break;
     case RING_ROW_NODE: node_get(&r, &row->node); break;
     case RING_ROW_GROUP: group_get(&r, version, &row->group); break;
+    case RING_ROW_USERS:
+        row->users.epoch = reader_varint(&r);
+        row->users.list = reader_blob(&r);
+        break;
     default: return false;
     }
     return !r.bad && reader_left(&r) == 0;

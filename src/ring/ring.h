@@ -87,9 +87,19 @@ struct ring_settings {
     uint64_t merge_keys; /* two neighbours that have fewer keys together are merged; 0: never */
 };
 
+struct ring_users {
+    uint64_t epoch;
+    struct bytes list; /* redis/users.h; borrowed from what was decoded */
+};
+
 /* ---- rows as bytes (docs/FORMAT.md) ---- */
 
-enum ring_row_type { RING_ROW_SETTINGS = 's', RING_ROW_NODE = 'n', RING_ROW_GROUP = 'g' };
+enum ring_row_type {
+    RING_ROW_SETTINGS = 's',
+    RING_ROW_NODE = 'n',
+    RING_ROW_GROUP = 'g',
+    RING_ROW_USERS = 'u'
+};
 
 struct ring_row {
     uint8_t type; /* enum ring_row_type */
@@ -97,6 +107,7 @@ struct ring_row {
         struct ring_settings settings;
         struct ring_node node;
         struct ring_group group;
+        struct ring_users users;
     };
 };
 

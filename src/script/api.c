@@ -1,5 +1,6 @@
 /* The table `redis`. */
 #include "base/mem.h"
+#include "redis/user.h"
 #include "redis/events.h"
 #include "script/internal.h"
 #include "redis/database.h"
@@ -119,6 +120,14 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     scout_note(&e->scout, c, buf_bytes(&e->reply));
 }
 
+/* A library that is being loaded has no such function. */
+static void need_call(lua_State *L, const char *name)
+{
+    const struct script_engine *e = engine_of(L);
+    if (e->view == NULL || e->loading)
+        (void)luaL_error(L, "Script attempted to access nonexistent global variable '%s'", name);
+}
+
 static int call(lua_State *L, bool raise)
 {
     struct script_engine *e = engine_of(L);
@@ -126,9 +135,7 @@ static int call(lua_State *L, bool raise)
     if (count == 0)
         return call_error(L, raise,
                           "ERR Please specify at least one argument for this redis lib call");
-    if (e->view == NULL || e->loading)
-        return luaL_error(L, "Script attempted to access nonexistent global variable '%s'",
-                          raise ? "call" : "pcall");
+    need_call(L, raise ? "call" : "pcall");
     if (!take_args(e, L, count))
         return call_error(L, raise,
                           "ERR Lua redis lib command arguments must be strings or integers");
@@ -137,7 +144,8 @@ static int call(lua_State *L, bool raise)
     struct reply out = {&e->reply, e->version};
     engine_charge(e, L, 20);
     buf_clear(&e->reply);
-    struct gate gate = {GATE_SCRIPT, .read_only = e->read_only, .level = e->view->level};
+    struct gate gate = {GATE_SCRIPT, .read_only = e->read_only, .level = e->view->level,
+                        .user = e->view->user, .db = e->view->db};
     if (gate_admits(&gate, c, &a, &out) && command_check_keys(c, &a, &out))
         c->fn ? run_command(e, L, c, &a) : answer_local(e, c, &a, &out);
     lua_settop(L, 0); /* the arguments may be as many as a stack takes */
@@ -219,8 +227,24 @@ static int api_log(lua_State *L)
     return 0;
 }
 
+static int api_acl_check(lua_State *L)
+{
+    struct script_engine *e = engine_of(L);
+    uint32_t count = (uint32_t)lua_gettop(L);
+    need_call(L, "acl_check_cmd");
+    bool taken = count && take_args(e, L, count);
+    struct cmd_args a = {e->args, count};
+    const struct command *c = taken ? command_find(&a, NULL) : NULL;
+    if (!c || !command_arity_fits(c, &a))
+        return api_error(L, "ERR Invalid command passed to redis.acl_check_cmd()");
+    engine_charge(e, L, 20);
+    lua_pushboolean(L, !e->view->user || !user_judge(e->view->user, c, &a, e->view->db).kind);
+    return 1;
+}
+
 static int api_setresp(lua_State *L)
 {
+    need_call(L, "setresp");
     if (lua_gettop(L) != 1) return api_error(L, "ERR redis.setresp() requires one argument.");
     double version = lua_tonumber(L, 1);
     if (version != 2 && version != 3) return api_error(L, "ERR RESP version must be 2 or 3.");
@@ -232,6 +256,7 @@ static int api_setresp(lua_State *L)
 static int api_set_repl(lua_State *L)
 {
     double flags = lua_tonumber(L, 1);
+    need_call(L, "set_repl");
     if (lua_gettop(L) != 1) return api_error(L, "ERR redis.set_repl() requires one argument.");
     if (!(flags >= REPL_NONE && flags <= REPL_ALL))
         return api_error(
@@ -286,6 +311,7 @@ void api_push(lua_State *L)
     push_common(L);
     lua_pushcfunction(L, api_call), lua_setfield(L, -2, "call");
     lua_pushcfunction(L, api_pcall), lua_setfield(L, -2, "pcall");
+    lua_pushcfunction(L, api_acl_check), lua_setfield(L, -2, "acl_check_cmd");
     lua_pushcfunction(L, api_true), lua_setfield(L, -2, "replicate_commands");
     lua_pushcfunction(L, library_register), lua_setfield(L, -2, "register_function");
 }

@@ -185,7 +185,11 @@ static void error_text(lua_State *L, const char *name, struct buf *text)
 
 static void limit_text(const struct script_engine *e, struct buf *text)
 {
-    if (e->ending == END_TIME)
+    if (e->loading)
+        buf_printf(
+            text,
+            "ERR FUNCTION LOAD timeout: a library may only register functions as it is loaded");
+    else if (e->ending == END_TIME)
         buf_printf(text,
                    "ERR the script ran for more than %llu ms and was stopped; nothing was changed. "
                    "Let it do less at once, or raise lua-time-limit (CONFIG SET)",

@@ -62,6 +62,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->touch = NULL;
     v->audience = NULL;
     v->events = 0;
+    v->scripted = false;
+    v->user = NULL;
     buf_clear(&v->facts);
     buf_clear(&v->notices);
     v->guesses = 0;

@@ -95,6 +95,8 @@ struct view {
     void *touch_ctx;
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
     struct buf notices;              /* what is published once this is done (redis/notice.h) */
+    const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */
+    bool scripted;                   /* a script calls the command */
     uint16_t events;  /* of keys, that are among them (redis/events.h); 0 after view_begin */
     struct buf facts; /* ... of the command that runs */
     uint32_t guesses; /* set by `touch` as it says no: so many more keys it would take on a guess */

@@ -1,5 +1,8 @@
 /* Publish and subscribe, on a cluster. */
 #include "cluster.h"
+#include "base/prng.h"
+
+#include <stdlib.h>
 
 #define MESSAGE(letter) "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\n" letter "\r\n"
 #define SUBSCRIBED      "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"
@@ -162,6 +165,53 @@ TEST(which_events_are_told_is_set_for_all_nodes_and_for_good)
     for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);
     cluster_settle(&c);
     client_says(client_open(&c, far), get, got);
+    cluster_deinit(&c);
+}
+
+/* Numbers must rise. Returns the last one. */
+static long heard_up_to(struct client *s, long last)
+{
+    struct buf storage = {0};
+    while (s->conn && s->got.size) {
+        struct bytes m = client_reply(s, &storage);
+        long n = atol((const char *)m.data + m.size - 8);
+        assert_true(n > last);
+        last = n;
+    }
+    buf_deinit(&storage);
+    return last;
+}
+
+TEST(whatever_dies_or_is_cut_nothing_comes_twice_or_late_and_afterwards_all_comes)
+{
+    struct cluster c;
+    struct prng random;
+    prng_init(&random, 7);
+    cluster_init(&c, 5, 4, 3);
+    struct client *k = client_open(&c, 0), *s = subscriber(&c, 1);
+    long sent = 100000, heard = 0;
+    for (int round = 0; round < 60; round++) {
+        uint32_t a = (uint32_t)prng_below(&random, 5),
+                 b = (a + 1 + (uint32_t)prng_below(&random, 4)) % 5;
+        bool kills = a > 1 && round % 2;
+        for (int i = 0; i < 30 && k->conn; i++) {
+            client_say(k,
+                       i % 3   ? "PUBLISH c %ld"
+                       : i % 2 ? TELL " 1 a %ld"
+                               : TELL " 2 a b %ld",
+                       ++sent);
+            if (i == 10) kills ? cluster_kill(&c, a) : world_block(c.w, a, b, true);
+            cluster_run(&c, prng_below(&random, 3));
+        }
+        cluster_run(&c, prng_below(&random, 4000));
+        kills ? cluster_start(&c, a) : world_block(c.w, a, b, false);
+        cluster_run(&c, 12000);
+        if (!k->conn) k = client_open(&c, 0);
+        client_say(k, "PUBLISH c %ld", ++sent);
+        cluster_run(&c, 100);
+        heard = heard_up_to(s, heard);
+        assert_int_equal(heard, sent);
+    }
     cluster_deinit(&c);
 }
 

@@ -71,9 +71,11 @@ class Closed(ConnectionError):
 class Conn:
     """One connection, RESP2. Replies are bytes, int, None, list or Err."""
 
-    def __init__(self, address, timeout=15.0):
+    def __init__(self, address, timeout=15.0, tls=None):
         self.sock = socket.create_connection(address, timeout=timeout)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.sock = tls.wrap_socket(self.sock, server_hostname=address[0])
         self.buffer = bytearray()
 
     def __enter__(self):

@@ -46,9 +46,11 @@ if is_variable('synod')
     'set_back': [],
     'snapshots': [],
     'spark': [],
+    'tls': ['--node-modules', meson.current_build_dir() / 'npm'],
     'transactions': [],
     'transfers': [],
     'upgrade': [],
+    'users': [],
     'witness': [],
   }
   hiredis = dependency('hiredis', required: false)

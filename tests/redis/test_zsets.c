@@ -23,6 +23,15 @@ static void fill(struct world *w)
     w->once = false;
 }
 
+TEST(ranges_of_members_are_right_where_these_rise_with_their_scores)
+{
+    WORLD(w);
+    EXPECT_RUN(&w, "zadd z 1 a 2 b 3 c 4 d", "4");
+    EXPECT_RUN(&w, "zlexcount z - +", "4");
+    EXPECT_RUN(&w, "zlexcount z (a [c", "2");
+    EXPECT_RUN(&w, "zlexcount z [c (d", "1");
+}
+
 TEST(a_change_of_a_large_set_writes_little)
 {
     WORLD(w);

@@ -65,6 +65,7 @@ void lent_free(struct lent *l)
 }
 
 struct away {
+    struct users *users; /* held: the node may get others meanwhile */
     struct request *r;
     uint32_t era; /* in which what follows was looked at */
     uint64_t after;
@@ -92,6 +93,7 @@ void away_free(struct request *r)
     space_pin_free(a->state);
     buf_deinit(&a->lo), buf_deinit(&a->hi);
     if (a->begun) view_deinit(&a->view);
+    users_release(a->users);
     mem_free(a);
     r->away = NULL;
 }
@@ -165,6 +167,7 @@ static void run(void *ctx)
     view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed, 0,
                a->slot_lo, a->slot_hi);
     v->db = r->db;
+    v->user = users_holder(a->users, r->ticket);
     v->keys = a->keys;
     v->work_max = WORK_MAX;
     v->reply = &r->reply;
@@ -184,7 +187,7 @@ static void expire(void *ctx, struct view *v)
     struct reader r = reader_of(buf_bytes(&a->view.effects));
     struct effect e;
     struct object o;
-    node_equip(g->node, v);
+    node_equip(g->node, 0, v);
     while (effects_next(&r, &e) == 1) {
         bool changed = e.op == EFFECT_DEL || e.op == EFFECT_PUT;
         if (!changed || !keys_is_meta(e.key)) continue;
@@ -280,6 +283,9 @@ static void keep_state(struct away *a, struct group *g)
     a->slot_hi = s->slot_hi;
     keys_slot(&a->lo, s->slot_lo);
     keys_slot(&a->hi, s->slot_hi);
+    users_release(a->users);
+    a->users = g->node->access.users;
+    a->users->holders++;
     a->now_ms = group_time_ms(g);
     a->keys = tally_of(&s->tally, a->r->db).keys;
     a->seed = prng_u64(&g->node->random);

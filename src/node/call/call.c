@@ -53,6 +53,8 @@ struct request *call_part(struct request *parent, const struct command *cmd,
     struct request *r = request_new(parent->node);
     request_take(r, cmd, a, parent->version);
     r->db = parent->db;
+    if (!parent->deletes) r->ticket = parent->ticket; /* else it may delete all, and sees none */
+
     r->parent = parent;
     parent->children++;
     request_start(r, group);

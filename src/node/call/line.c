@@ -19,9 +19,8 @@
 static void put_shown(struct buf *out, const struct command *cmd, const struct cmd_args *args)
 {
     uint32_t words = args->count < SLOW_WORDS ? args->count : SLOW_WORDS;
-    uint32_t open = !(cmd->flags & CMD_SECRET) ? UINT32_MAX : cmd->parent ? 2 : 1; /* its name */
     for (uint32_t i = 0; i < words; i++) {
-        struct bytes word = i < open ? args->v[i] : BYTES("(redacted)");
+        struct bytes word = cmd->flags & CMD_SECRET ? needs_shown(cmd, args, i) : args->v[i];
         bool cut = word.size > SLOW_WORD, last = i == SLOW_WORDS - 1 && args->count > SLOW_WORDS;
         char more[64];
         if (last) {
@@ -130,6 +129,7 @@ void client_answer_ran(struct client *c, struct hold hold, size_t held_before,
     a->ran = cmd;
     a->version = c->version;
     a->db = c->db;
+    a->ticket = c->ticket;
     a->slot = (int16_t)slot;
 }
 
@@ -158,6 +158,7 @@ static struct request *request_for(struct client *c, uint32_t i)
     r->seq = c->answer_seq + i;
     r->version = c->version;
     r->db = c->db;
+    r->ticket = c->ticket;
     c->async++;
     r->room = room_for(c);
     client_reserve(r, r->room);
@@ -206,6 +207,7 @@ void client_rescue(struct client *c)
             buf_append(&r->reply, c->held.data + held_at, a->size);
             r->deadline = a->began + REQUEST_DEADLINE;
             if (!MUTANT(MUTANT_DB_RESENT)) r->db = a->db;
+            r->ticket = a->ticket;
             r->group = a->hold.group;
             r->hold = a->hold;
             r->keyed = a->slot >= 0;

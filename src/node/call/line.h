@@ -12,6 +12,7 @@ struct answer { /* one a command, in order */
     uint64_t began;
     const struct command *command; /* NULL: there is no such */
     uint32_t said_size; /* its words, next in client->said: as SLOWLOG shows them, or all of */
+    uint32_t ticket;
     uint8_t version, db;
     int16_t slot;
     const struct command *ran; /* what was evaluated at once, and may have to be again; or NULL */
@@ -61,7 +62,12 @@ struct client {
     uint64_t moved_at;       /* when it was last seen that it reads, or need not */
     uint8_t reply_mode, moves;
     bool readonly, no_evict, no_touch;
-    bool known;          /* it gave the password, or came when there was none */
+    struct user *user;   /* of node->access */
+    uint32_t ticket;     /* users_ticket */
+    bool known;          /* it has shown that it is that */
+    bool stranger;       /* ... or must yet */
+    const char *cut_off; /* why it gets nothing more, and is closed soon; NULL: it is not */
+    struct list monitor; /* in node->access.monitors, or alone */
     bool held_back;      /* its next command waits, for CLIENT PAUSE */
     bool idles;          /* it waited for a key, and will most likely again (block.c) */
     uint32_t lag_max_ms; /* READONLY: how stale a read may be */

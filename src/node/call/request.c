@@ -509,8 +509,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return ATTEMPT_WAITS;
     }
     buf_clear(&r->reply);
-    struct run_options o = {r->version, r->db, r->misses >= MISSES_MAX, room_now(r),
-                            ahead_content(r)};
+    struct run_options o = {r->version,       r->db,    r->misses >= MISSES_MAX, room_now(r),
+                            ahead_content(r), r->ticket};
     switch (seat_run(g, r->command, &r->args, o, &r->reply, &r->hold)) {
     case RAN_MISSED:
         if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
@@ -580,6 +580,7 @@ bool request_forward(struct request *r, struct group *g)
                              .slot_hi = r->slot_hi,
                              .version = r->version,
                              .db = r->db,
+                             .ticket = MUTANT(MUTANT_TICKET_LOST) ? 0 : r->ticket,
                              .traced = r->traced,
                              .room = r->room,
                              .memory = r->memory,
@@ -745,6 +746,7 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     r->args = w->args;
     r->version = w->version;
     r->db = w->db;
+    r->ticket = w->ticket;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     r->deadline = n->now + REQUEST_DEADLINE;
     r->traced = w->traced;

@@ -27,6 +27,7 @@ struct request {
     uint8_t state;
     uint8_t version; /* RESP */
     uint8_t db;      /* that it begins in */
+    uint32_t ticket; /* of who asks (redis/users.h) */
     bool writes;
     bool gone;    /* the asker is gone: drop the reply */
     bool sent;    /* others of its client may have been done since: it was forwarded, or kept */
@@ -84,6 +85,7 @@ struct request {
     struct blocked *blocked; /* its client waits, or waited, for a key (block.c); else NULL */
     struct waiter *waiter;   /* at the leader: in group->waits, and nowhere else */
     uint64_t waits_since;    /* of a SYNOD AWAIT: when its client began to; 0: it does not wait */
+    bool decrees;            /* decree.c */
     bool sleeping;           /* DEBUG SLEEP: done at the deadline */
     uint32_t wait_replicas;  /* WAIT: one more than must have wait_position on disk; 0: no WAIT */
     uint64_t wait_position;

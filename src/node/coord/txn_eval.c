@@ -268,7 +268,7 @@ static void view_run(struct transaction *t, struct view *v)
     v->reply = &t->reply;
     v->reply_max = REPLY_MAX;
     v->scripts = script_engine_runner(t->node->scripts.engine);
-    node_equip(t->node, v);
+    node_equip(t->node, t->r->ticket, v);
     v->db = t->r->db;
     v->touch = touch;
     v->touch_ctx = t;
@@ -349,6 +349,7 @@ static void commit(struct transaction *t)
     buf_clear(&t->reply);
     v->reply = NULL;
     v->db = t->r->db;
+    node_equip(t->node, t->r->ticket, v);
     if (t->token.size)
         done = once_commit(v, buf_bytes(&t->token), &out);
     else

@@ -71,7 +71,9 @@ struct node {
 
     struct peer *peers[NODE_NODES_MAX + 1]; /* [id]; own id and unknown ones: NULL */
     uint16_t node_max;                      /* no node id above it is known */
-    struct io_listener *client_listener, *peer_listener;
+    struct io_listener *client_listener, *peer_listener, *tls_listener, *http_listener;
+    struct list scrapers; /* at the HTTP port (http.c) */
+    struct node_outside outside;
 
     struct append_mark *marks; /* FIFO ring of appends not yet on disk */
     uint32_t mark_head, mark_count, mark_capacity;
@@ -123,7 +125,7 @@ struct node {
     struct post *post;               /* who has subscribed to what (post.c), */
     const struct audience *audience; /* ... as commands see it */
     struct buf notices;              /* of commands that are done, in this turn */
-    struct buf password;             /* of clients; empty: none */
+    struct access access;
     struct health health;
     struct node_stats stats;
     uint64_t ops_per_s, ops_at, ops_before; /* commands in the last second */
@@ -186,9 +188,10 @@ static inline uint8_t node_databases(const struct node *n)
     if (node_level(n) < DATABASE_LEVEL) return 1;
     return n->config.databases ? n->config.databases : DATABASE_COUNT;
 }
-/* What a command needs to know of the cluster that it runs in. */
-static inline void node_equip(const struct node *n, struct view *v)
+/* What a command needs to know of the cluster that it runs in, and of who asks (users_ticket). */
+static inline void node_equip(const struct node *n, uint32_t ticket, struct view *v)
 {
+    v->user = users_holder(n->access.users, ticket);
     v->level = node_level(n);
     v->databases = node_databases(n);
     v->audience = n->audience;

@@ -3,6 +3,7 @@
 #define SYNOD_NODE_CORE_PARTS_H
 
 #include "node/core/peer.h"
+#include "redis/users.h"
 #include "script/engine.h"
 
 struct ailment {
@@ -25,6 +26,26 @@ struct door { /* of the peer port (door.c) */
     uint64_t proofs, warn_at;
 };
 
+#define ACCESS_GUESSERS 64
+
+struct access { /* who may be a client (auth.c), and who looks on (audit.c) */
+    struct users *users;
+    struct buf row;      /* that they are of, */
+    uint64_t epoch;      /* ... in the map; 0: it has none yet */
+    uint64_t offer_at;   /* then: when to give it those of the file */
+    struct buf password; /* --requirepass, as a rule */
+    struct user rescuer;
+    struct guesser {
+        uint64_t from;      /* hash of the address that a wrong password came from last */
+        uint64_t until[32]; /* by hash of the name: when they are paid for */
+    } guesser[ACCESS_GUESSERS];
+    uint64_t noted_until, left_out; /* of the audit's lines about strangers */
+    struct client *asker;           /* who is at the gate; NULL: a script */
+    struct refusal *refusals;       /* ACL LOG, the newest first */
+    uint64_t refusal_id;
+    struct list monitors;
+};
+
 struct leave { /* of a node that stops (leave.c) */
     uint64_t since, look_at, busy_at;
     uint64_t asked; /* commands of peers, at the last look */
@@ -43,6 +64,7 @@ struct node_stats {
         elections, learned, refused_full, refused_memory, expired, snapshots_sent, snapshots_taken;
     uint64_t keys_found, keys_absent; /* by commands that only read */
     uint64_t net_in, net_out;
+    uint64_t denied[DENIED_AUTH + 1];
     uint64_t stuck; /* clients that were closed for reading nothing */
     uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
     uint64_t cuts_made, cuts_void;                    /* coordinated here; void: attempts */
@@ -81,7 +103,7 @@ struct slow_entry {
 
 struct command_usage {
     uint64_t calls, micros, failed;
-    uint32_t bucket[USAGE_BUCKETS];
+    uint64_t bucket[USAGE_BUCKETS];
 };
 
 struct usage {                     /* since the start, or CONFIG RESETSTAT (usage.c) */

@@ -16,6 +16,7 @@ void door_prove(struct node *n, struct io_conn *c, struct proof *p, bool dials)
 {
     uint64_t fresh[4] = {n->identity.disk, n->identity.lives.id[0], n->now, ++n->door.proofs};
     proof_begin(p, n->config.secret, dials, fresh, io_conn_out(c));
+    if (!dials) p->other = n->config.other_secret;
 }
 
 static struct visitor *visitor_of(const struct node *n, const struct io_conn *c)

@@ -11,6 +11,7 @@
 #include "node/call/request.h"
 
 struct fleet_hooks {
+    void (*users)(struct node *n, struct bytes row); /* the map has others */
     void (*job_frame)(struct peer *p, struct bytes payload);
     bool (*post_frame)(struct peer *p, struct bytes payload); /* false: malformed */
     void (*peer_lost)(struct peer *p);                     /* the connection on which these came */

@@ -56,6 +56,11 @@ void ring_take(struct node *n, const struct ring_row *row)
         peer_update(n, row->node.id);
         break;
     }
+    case RING_ROW_USERS:
+        if (row->users.epoch <= n->access.epoch) return;
+        n->access.epoch = row->users.epoch;
+        n->fleet->users(n, row->users.list);
+        break;
     default: take_group(n, &row->group); break;
     }
     n->ring_changed = true;
@@ -65,8 +70,16 @@ void ring_row_stored(void *ctx, struct bytes suffix, struct bytes value)
 {
     struct group *g = ctx;
     struct ring_row row;
-    (void)suffix;
-    if (ring_row_decode(value, &row)) ring_take(g->node, &row);
+    /* Other system rows hold what clients sent. */
+    if (ring_row_decode(value, &row) && suffix.size && suffix.data[0] == row.type)
+        ring_take(g->node, &row);
+}
+
+static void put_row(const struct ring_row *row, struct buf *scratch, struct buf *out)
+{
+    buf_clear(scratch);
+    ring_row_encode(row, scratch);
+    buf_blob(out, buf_bytes(scratch));
 }
 
 /* All rows that changed after epoch `above` (0: all), as blobs; the settings last, for their epoch
@@ -78,9 +91,7 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
     for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
         if (!n->ring_node[i].id || (above && n->ring_node[i].epoch <= above)) continue;
         row.node = n->ring_node[i];
-        buf_clear(&one);
-        ring_row_encode(&row, &one);
-        buf_blob(out, buf_bytes(&one));
+        put_row(&row, &one, out);
     }
     row.type = RING_ROW_GROUP;
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -88,14 +99,12 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
         bool known = g->state != RING_GROUP_FREE || ring_is_merged_away(g);
         if (!known || (above && g->epoch <= above)) continue;
         row.group = *g;
-        buf_clear(&one);
-        ring_row_encode(&row, &one);
-        buf_blob(out, buf_bytes(&one));
+        put_row(&row, &one, out);
     }
+    row = (struct ring_row){RING_ROW_USERS, .users = {n->access.epoch, buf_bytes(&n->access.row)}};
+    if (row.users.epoch > above) put_row(&row, &one, out);
     row = (struct ring_row){.type = RING_ROW_SETTINGS, .settings = n->ring};
-    buf_clear(&one);
-    ring_row_encode(&row, &one);
-    buf_blob(out, buf_bytes(&one));
+    put_row(&row, &one, out);
     buf_deinit(&one);
 }
 

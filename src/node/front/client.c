@@ -110,13 +110,24 @@ struct client *client_by_id(struct node *n, uint64_t id)
 
 /* ---- the connection ---- */
 
+/* The oldest stranger gives way. */
+static void make_room(struct node *n)
+{
+    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
+        struct client *c = LIST_OF(l, struct client, link);
+        if (c->stranger) return client_hang_up(c, false);
+    }
+}
+
 static void client_opened(void *ctx, struct io_conn *conn)
 {
     struct node *n = ctx;
     node_begin(n);
+    if (n->client_count >= n->config.clients_max) make_room(n);
     const char *refusal = auth_refusal(n, conn);
     if (refusal) {
         n->stats.rejected++;
+        audit(n, NULL, "rejected", (struct bytes[]){bytes_str(conn->peer)}, 1);
         reply_error(&(struct reply){io_conn_out(conn), 2}, refusal);
         io_conn_close(conn, true);
         return;
@@ -126,7 +137,9 @@ static void client_opened(void *ctx, struct io_conn *conn)
     c->conn = conn;
     c->id = ++n->client_id;
     c->version = 2;
-    c->known = !n->password.size;
+    list_init(&c->monitor);
+    auth_begin(c);
+    audit(n, c, "connect", NULL, 0);
     c->created_at = c->active_at = n->now;
     c->created_ms = n->wall_ms;
     list_push(&n->clients, &c->link);
@@ -141,6 +154,8 @@ static void client_end(struct client *c)
 {
     struct node *n = c->node;
     request_client_gone(n, c);
+    auth_end(c);
+    list_remove(&c->monitor);
     n->held_back -= c->held_back;
     session_free(c);
     listener_free(c);
@@ -182,8 +197,10 @@ static bool is_cut_off(struct client *c, int64_t size, size_t left)
 {
     if (size < 0)
         last_error(c, "ERR ", c->args.error);
-    else if (auth_is_stranger(c) && (size ? (size_t)size : left) > STRANGER_MAX)
+    else if (c->stranger && (size ? (size_t)size : left) > STRANGER_MAX)
         last_error(c, "ERR ", "Protocol error: unauthenticated request of more than 16 KiB");
+    else if (c->stranger && io_conn_backlog(c->conn) + c->held.size > STRANGER_MAX)
+        last_error(c, "NOAUTH ", "Authentication required; the connection is closed.");
     else if (size == 0 && left > REQUEST_LARGE && !budget_left(c->node))
         last_error(c, "", TEXT_MEMORY);
     return c->closing;
@@ -245,7 +262,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     }
     c->in_bytes += done;
     n->stats.net_in += done;
-    io_conn_set_keep(conn, auth_is_stranger(c) ? 0 : CLIENT_ASKED_MAX);
+    io_conn_set_keep(conn, c->stranger ? 0 : CLIENT_ASKED_MAX);
     if (c->closing &&
         c->answer_count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
         client_hang_up(c, true);
@@ -304,13 +321,10 @@ static void close_stuck(struct client *c)
     client_hang_up(c, true);
 }
 
-static void close_slow(struct client *c)
+static void close_cut_off(struct client *c)
 {
-    struct io_conn *conn = c->conn;
-    node_log(c->node, "subscriber %llu at %s is closed: %zu KiB of messages wait for it",
-             (unsigned long long)c->id, conn->peer,
-             (io_conn_backlog(conn) + c->held.size - c->held_at) >> 10);
-    c->node->stats.stuck++;
+    node_log(c->node, "client %llu at %s is closed: %s", (unsigned long long)c->id, c->conn->peer,
+             c->cut_off);
     client_hang_up(c, false);
 }
 
@@ -340,8 +354,8 @@ void clients_slow(struct node *n)
         struct client *c = LIST_OF(l, struct client, link);
         if (is_stuck(c))
             close_stuck(c);
-        else if (c->listener && c->listener->too_slow)
-            close_slow(c);
+        else if (c->cut_off)
+            close_cut_off(c);
         else if (is_idle(c))
             client_hang_up(c, true);
         else if (c->paused && (!block_waits(c->barrier) || is_turn_of(c)))
@@ -354,17 +368,3 @@ const struct io_handler client_handler = {.opened = client_opened,
                                           .drained = client_drained,
                                           .closed = client_closed,
                                           .ended = client_ended};
-
-/* Clients go on after a refusal (ioredis), where they were: so it is the last that they hear. */
-bool client_may_select(struct client *c, int64_t db, struct reply *out)
-{
-    const struct node *n = c->node;
-    if (db >= 0 && db < node_databases(n)) return true;
-    reply_errorf(out,
-                 "ERR DB index is out of range: the last is %d (%s); the connection is closed, so "
-                 "that nothing is done in one that was meant for another",
-                 node_databases(n) - 1,
-                 node_level(n) < DATABASE_LEVEL ? "until all nodes are upgraded" : "--databases");
-    c->closing = true;
-    return false;
-}

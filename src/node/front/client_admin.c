@@ -2,31 +2,6 @@
 #include "node/front/local.h"
 #include "node/front/front.h"
 
-static void client_line(struct client *c, struct buf *out)
-{
-    struct node *n = c->node;
-    char command[COMMAND_NAME_MAX] = "NULL";
-    if (c->last_command) command_full_name(c->last_command, command);
-    buf_printf(out,
-               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=%u sub=%u "
-               "psub=%u ssub=%u multi=%lld qbuf=0 qbuf-free=0 ",
-               (unsigned long long)c->id, c->conn->peer, n->listen, (unsigned long long)c->id,
-               c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
-               (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
-               c->barrier && c->barrier->blocked ? "b"
-               : multi_count(c) >= 0             ? "x"
-               : c->listener                     ? "P"
-               : c->readonly                     ? "r"
-                                                 : "N",
-               c->db, listener_count(c, TOPIC_CHANNEL), listener_count(c, TOPIC_PATTERN),
-               listener_count(c, TOPIC_SHARD), (long long)multi_count(c));
-    buf_printf(out,
-               "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
-               "cmd=%s user=default redir=-1 resp=%u lib-name=%s lib-ver=%s\n",
-               c->conn->out.size, c->held.capacity, sizeof *c + c->held.capacity, command,
-               c->version, c->lib_name, c->lib_version);
-}
-
 static void local_client_id(struct local *l)
 {
     reply_i64(l->out, (int64_t)l->c->id);
@@ -188,6 +163,7 @@ static void local_client_list(struct local *l)
 struct kill {                 /* whom: all that is said is true of them */
     int64_t id;               /* 0: any */
     struct bytes addr, laddr; /* data NULL: any */
+    const struct user *user;  /* NULL: any */
     unsigned spared;
     bool skip_me;
 };
@@ -202,7 +178,8 @@ static bool kill_option(struct local *l, uint32_t i, struct kill *k)
     } else if (arg_is(l, i, "type")) {
         return type_parse(l, value, &k->spared);
     } else if (arg_is(l, i, "user")) {
-        if (bytes_equal(value, BYTES("default"))) return true;
+        k->user = users_find(l->n->access.users, value);
+        if (k->user) return true;
         reply_errorf(l->out, "ERR No such user '%.*s'", shown(value), (const char *)value.data);
     } else if (arg_is(l, i, "skipme") && (arg_is(l, i + 1, "yes") || arg_is(l, i + 1, "no"))) {
         k->skip_me = arg_is(l, i + 1, "yes");
@@ -236,7 +213,8 @@ static bool kill_matches(const struct local *l, const struct kill *k, const stru
 {
     if (is_spared(c, k->spared) || (k->skip_me && c == l->c) || (k->id && c->id != (uint64_t)k->id))
         return false;
-    return (!k->addr.data || bytes_equal(k->addr, bytes_str(c->conn->peer))) &&
+    return (!k->user || k->user == c->user) &&
+           (!k->addr.data || bytes_equal(k->addr, bytes_str(c->conn->peer))) &&
            (!k->laddr.data || bytes_equal(k->laddr, bytes_str(l->n->listen)));
 }
 

@@ -27,19 +27,17 @@ static void place_split(const char *address, char *host, size_t size, int64_t *p
 
 /* How node `id` is shown: a name of 40 hex digits, its client address, whether it was heard of
  * lately. */
-static struct place place_of(struct node *n, uint16_t id)
+static struct place place_of(const struct client *c, uint16_t id)
 {
+    struct node *n = c->node;
     struct place p = {.up = true};
     char peer_host[64];
-    struct peer *peer = n->peers[id];
+    struct address at = client_address_of(c, id);
     for (int i = 0; i < 40; i++)
         p.id[i] = "0123456789abcdef"[hash_mix(n->identity.cluster ^ (uint64_t)(id * 64 + i)) & 15];
-    const char *client = !peer             ? n->listen
-                         : peer->client[0] ? peer->client
-                                           : n->ring_node[id].client;
     place_split(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);
-    place_split(client, p.host, sizeof p.host, &p.port);
-    if (!client[0]) { /* never met: the usual distance between the two ports */
+    place_split(at.text, p.host, sizeof p.host, &p.port);
+    if (!at.text[0]) { /* never met: the usual distance between the two ports */
         memcpy(p.host, peer_host, sizeof p.host);
         p.port = p.bus - 10000;
     }
@@ -87,6 +85,18 @@ static void count_lost(void *ctx, struct group *g, int lo, int hi)
     lost[1] += (uint32_t)(hi - lo + 1);
 }
 
+uint32_t cluster_leaderless(struct node *n)
+{
+    uint32_t lost[2] = {0};
+    (void)ranges_of(n, false, 0, count_lost, lost);
+    return lost[0];
+}
+
+bool cluster_serves(struct node *n)
+{
+    return cluster_leaderless(n) < ranges_of(n, false, 0, NULL, NULL);
+}
+
 static void cluster_info(struct local *l)
 {
     struct buf text = {0};
@@ -113,9 +123,9 @@ static void cluster_info(struct local *l)
     buf_deinit(&text);
 }
 
-static void reply_place(struct node *n, uint16_t id, struct reply *out)
+static void reply_place(const struct client *c, uint16_t id, struct reply *out)
 {
-    struct place p = place_of(n, id);
+    struct place p = place_of(c, id);
     reply_array(out, 4);
     reply_bulk_str(out, p.host);
     reply_i64(out, p.port);
@@ -132,7 +142,8 @@ static bool is_follower(const struct group *g, int m)
 }
 
 /* One entry of CLUSTER SLOTS: the leader, and (`replicas`) who follows it. */
-static void reply_range(struct reply *out, struct group *g, int lo, int hi, bool replicas)
+static void reply_range(const struct client *c, struct reply *out, struct group *g, int lo, int hi,
+                        bool replicas)
 {
     uint16_t leader = group_master(g);
     size_t others = 0;
@@ -140,15 +151,16 @@ static void reply_range(struct reply *out, struct group *g, int lo, int hi, bool
     reply_array(out, 3 + others);
     reply_i64(out, lo);
     reply_i64(out, hi);
-    reply_place(g->node, leader, out);
+    reply_place(c, leader, out);
     for (int m = 0; others && m < g->config.count; m++)
-        if (is_follower(g, m)) reply_place(g->node, g->config.member[m].node, out);
+        if (is_follower(g, m)) reply_place(c, g->config.member[m].node, out);
 }
 
 /* A node leads some groups and follows in others, but redis-py takes it for what it is in the first
  * entry that names it, and asks masters alone for DBSIZE or SCAN. So where each answers for what it
  * leads, the first slot of each leader comes first, with it alone. */
 struct slots {
+    const struct client *client;
     struct buf text;
     struct reply out; /* to text */
     size_t count;
@@ -167,13 +179,13 @@ static void slots_range(void *ctx, struct group *g, int lo, int hi)
     else
         lo += first;
     if (lo > hi) return;
-    reply_range(&s->out, g, lo, hi, !s->leaders);
+    reply_range(s->client, &s->out, g, lo, hi, !s->leaders);
     s->count++;
 }
 
 static void cluster_slots(struct local *l)
 {
-    struct slots s = {.out = {&s.text, l->out->version}};
+    struct slots s = {l->c, .out = {&s.text, l->out->version}};
     if (l->n->config.redirect) {
         s.seen = mem_zalloc(l->n->node_max + 1U);
         s.leaders = true;
@@ -196,9 +208,10 @@ static void range_text(void *ctx, struct group *g, int lo, int hi)
         buf_printf(ctx, " %d-%d", lo, hi);
 }
 
-static void cluster_node_line(struct node *n, uint16_t id, struct buf *text)
+static void cluster_node_line(const struct client *c, uint16_t id, struct buf *text)
 {
-    struct place p = place_of(n, id);
+    struct node *n = c->node;
+    struct place p = place_of(c, id);
     buf_printf(text, "%s %s:%lld@%lld %smaster%s - 0 %lld %u %s", p.id, p.host, (long long)p.port,
                (long long)p.bus, id == n->identity.node ? "myself," : "", p.up ? "" : ",fail",
                (long long)n->wall_ms, id, p.up ? "connected" : "disconnected");
@@ -210,7 +223,7 @@ static void cluster_nodes(struct local *l)
 {
     struct buf text = {0};
     for (uint16_t id = 1; id <= l->n->node_max; id++)
-        if (is_shown(l->n, id)) cluster_node_line(l->n, id, &text);
+        if (is_shown(l->n, id)) cluster_node_line(l->c, id, &text);
     reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
@@ -222,9 +235,10 @@ static void range_pair(void *ctx, struct group *g, int lo, int hi)
     reply_i64(ctx, hi);
 }
 
-static void shard_node(struct node *n, uint16_t id, bool master, struct reply *out)
+static void shard_node(const struct client *c, uint16_t id, bool master, struct reply *out)
 {
-    struct place p = place_of(n, id);
+    struct node *n = c->node;
+    struct place p = place_of(c, id);
     reply_map(out, 7);
     reply_bulk_str(out, "id"), reply_bulk_str(out, p.id);
     reply_bulk_str(out, "port"), reply_i64(out, p.port);
@@ -248,7 +262,7 @@ static void cluster_shards(struct local *l)
         ranges_of(l->n, true, id, range_pair, l->out);
         reply_bulk_str(l->out, "nodes");
         reply_array(l->out, 1);
-        shard_node(l->n, id, true, l->out);
+        shard_node(l->c, id, true, l->out);
     }
 }
 
@@ -263,7 +277,7 @@ static void cluster_links(struct local *l)
         for (int to = 0; l->n->peers[id] && to < 2; to++) {
             struct io_conn *c = to ? l->n->peers[id]->out : l->n->peers[id]->in;
             if (!c) continue;
-            struct place p = place_of(l->n, id);
+            struct place p = place_of(l->c, id);
             reply_map(l->out, 6);
             reply_bulk_str(l->out, "direction"), reply_bulk_str(l->out, to ? "to" : "from");
             reply_bulk_str(l->out, "node"), reply_bulk_str(l->out, p.id);
@@ -277,10 +291,11 @@ static void cluster_links(struct local *l)
 }
 
 /* The id of the node with this name; 0 after an error. */
-static uint16_t node_named(struct node *n, struct bytes name, struct reply *out)
+static uint16_t node_named(const struct client *c, struct bytes name, struct reply *out)
 {
+    struct node *n = c->node;
     for (uint16_t id = 1; id <= n->node_max; id++)
-        if (is_shown(n, id) && bytes_equal(name, bytes_str(place_of(n, id).id))) return id;
+        if (is_shown(n, id) && bytes_equal(name, bytes_str(place_of(c, id).id))) return id;
     reply_errorf(out, "ERR Unknown node %.*s", (int)(name.size < 64 ? name.size : 64),
                  (const char *)name.data);
     return 0;
@@ -302,7 +317,7 @@ static void cluster_replicas(struct local *l)
 {
     struct buf text = {0};
     size_t count = 0;
-    uint16_t master = node_named(l->n, l->a->v[2], l->out);
+    uint16_t master = node_named(l->c, l->a->v[2], l->out);
     if (!master) return;
     for (uint16_t id = 1; id <= l->n->node_max; id++)
         count += is_shown(l->n, id) && follows(l->n, id, master);
@@ -310,7 +325,7 @@ static void cluster_replicas(struct local *l)
     for (uint16_t id = 1; id <= l->n->node_max; id++) {
         if (!is_shown(l->n, id) || !follows(l->n, id, master)) continue;
         buf_clear(&text);
-        cluster_node_line(l->n, id, &text);
+        cluster_node_line(l->c, id, &text);
         reply_bulk(l->out, bytes_of(text.data, text.size - 1));
     }
     buf_deinit(&text);
@@ -318,7 +333,7 @@ static void cluster_replicas(struct local *l)
 
 static void cluster_failures(struct local *l)
 {
-    uint16_t id = node_named(l->n, l->a->v[2], l->out);
+    uint16_t id = node_named(l->c, l->a->v[2], l->out);
     if (id) reply_i64(l->out, !ring_node_heard(l->n, id));
 }
 
@@ -337,7 +352,7 @@ static void cluster_refused(struct local *l)
 static void cluster_leave(struct local *l)
 {
     uint16_t id =
-        l->row->what ? node_named(l->n, l->a->v[l->row->what], l->out) : l->n->identity.node;
+        l->row->what ? node_named(l->c, l->a->v[l->row->what], l->out) : l->n->identity.node;
     if (!id && l->row->what) return;
     reply_errorf(l->out,
                  "ERR a node leaves in two steps: `synod node drain %u`, and once it is empty "
@@ -347,7 +362,7 @@ static void cluster_leave(struct local *l)
 
 static void cluster_myid(struct local *l)
 {
-    reply_bulk_str(l->out, place_of(l->n, l->n->identity.node).id);
+    reply_bulk_str(l->out, place_of(l->c, l->n->identity.node).id);
 }
 
 static void cluster_keyslot(struct local *l)

@@ -37,6 +37,7 @@ void decree(struct local *l, struct bytes *word, uint32_t count)
     if (node_level(l->n) < 1)
         return reply_error(l->out, "ERR that can be set once all nodes are upgraded (INFO server)");
     struct request *r = request_parent(l->c, l->cmd, &(struct cmd_args){word, count});
+    r->decrees = true;
     r->children = 1; /* it has its own end */
     list_push(&l->n->decrees, &r->link);
 }

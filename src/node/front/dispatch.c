@@ -1,6 +1,6 @@
 /* What a client asks: the command is found, passes the gate (redis/gate.h), and is queued, answered
  * by the node itself (local.c), or sent to its groups (send.c). */
-#include "node/front/front.h"
+#include "node/front/local.h"
 #include "base/assert.h"
 
 /* A transaction's command whose keys are led elsewhere, where clients are to be told so. */
@@ -21,17 +21,29 @@ static const struct command *find_command(const struct command *last, const stru
     return plain && bytes_equal_nocase(a->v[0], last->name) ? last : command_find(a, NULL);
 }
 
-static bool is_admitted(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                        struct reply *out)
+bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
+                     const struct cmd_args *a, struct reply *out)
 {
     struct node *n = c->node;
     struct gate gate = {.listens = c->listener && c->version == 2,
                         .level = node_level(n),
-                        .stranger = auth_is_stranger(c),
-                        .unjoined = !n->group_count};
+                        .stranger = c->stranger,
+                        .unjoined = !n->group_count,
+                        .user = c->ticket ? c->user : NULL,
+                        .db = db};
     if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
     if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
-    if (!gate_admits(&gate, cmd, a, out)) return false;
+    n->access.asker = c;
+    bool admitted = gate_admits(&gate, cmd, a, out);
+    n->access.asker = NULL;
+    return admitted;
+}
+
+static bool is_admitted(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                        struct reply *out)
+{
+    struct node *n = c->node;
+    if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
     /* It may have selected before the node had joined, and knew its cluster's level. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
     if (cmd->flags & (CMD_LOCAL | CMD_SYSTEM) || budget_left(n)) return true;
@@ -40,20 +52,37 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     return false;
 }
 
-/* By CLIENT PAUSE; or it may publish, and subscribers are far behind. True: the client is stalled.
+bool dispatch_pauses(struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    if (!(cmd->flags & CMD_WRITE)) return cmd->flags & (CMD_PUBLISH | CMD_PAUSED);
+    if (cmd->flags & CMD_SYSTEM) return cmd->flags & CMD_LIBRARY;
+    return !(cmd->flags & CMD_SCRIPT) || script_may_write(n, cmd, a);
+}
+
+/* By CLIENT PAUSE or its user's maxops; or it may publish, and subscribers are far behind. True:
+ * the client is stalled.
  */
-static bool is_held_back(struct client *c, const struct command *cmd)
+static bool is_held_back(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct node *n = c->node;
     bool exec = cmd->kind == CMD_IS_EXEC;
     uint32_t flags = exec ? multi_flags(c) : cmd->flags;
     bool paused = n->now < n->hold_until && !(cmd->flags & CMD_NOPAUSE) &&
-                  (n->holds_all || flags & (CMD_WRITE | CMD_PUBLISH));
-    if (!paused && !(flags & CMD_PUBLISH && post_lags(n))) return false;
-    if (multi_count(c) >= 0 && !exec) return false; /* it is only queued */
+                  (n->holds_all || (exec ? flags & CMD_PAUSED : dispatch_pauses(n, cmd, a)));
+    bool waits = (paused || (flags & CMD_PUBLISH && post_lags(n))) &&
+                 (exec || multi_count(c) < 0); /* else it is only queued */
+    if (!waits && (!c->user->ops_max || auth_has_turn(c))) return false;
     c->stalled = c->held_back = true;
     n->held_back++;
     return true;
+}
+
+void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
+                   struct reply *out)
+{
+    const struct local_row *row = c->node->locals[command_index(cmd)];
+    ASSERT(row); /* tests/node/test_clients.c asks every one */
+    row->fn(&(struct local){c, c->node, cmd, a, out, row});
 }
 
 /* Its reply is in `out`, or it has added an answer that waits. */
@@ -90,11 +119,13 @@ bool dispatch_command(struct client *c)
 
     c->last_command = NULL;
     if (!(exec && multi_ends_badly(c, &rest, &out)) && is_admitted(c, cmd, &a, &out))
-        how = is_held_back(c, inner) ? SCRIPT_STALL : script_resolve(c, inner, &rest, &out);
+        how = is_held_back(c, inner, &rest) ? SCRIPT_STALL : script_resolve(c, inner, &rest, &out);
     if (how == SCRIPT_STALL) return false;
     c->node->stats.commands++;
     c->commands++;
     if (how == SCRIPT_GO) {
+        if (c->node->config.audit || !list_empty(&c->node->access.monitors))
+            audit_command(c, inner, &rest);
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL); /* EVAL by now */
         carry_out(c, cmd, &a,
                   c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);

@@ -21,11 +21,38 @@ enum script_resolved {
     SCRIPT_ANSWERED /* an error */
 };
 
+/* ---- acl.c ---- */
+/* Appends the node's file of users, its passwords hashed. 0 or a negative errno. */
+int acl_read_file(struct node *n, struct buf *text);
+/* For ACL LOG and the audit. c NULL: a script asked. */
+void acl_note(struct node *n, struct client *c, struct bytes user, const struct denial *d,
+              const char *context);
+void acl_forget(struct node *n);
+
+/* ---- audit.c ---- */
+/* A line about c, or with NULL about the node. */
+void audit(struct node *n, const struct client *c, const char *event, const struct bytes *word,
+           uint32_t count);
+/* For the audit and for MONITOR: a command that has passed the gate. */
+void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
+
 /* ---- auth.c ---- */
-static inline bool auth_is_stranger(const struct client *c)
-{
-    return !c->known && c->node->password.size;
-}
+bool auth_init(struct node *n, char *error, size_t error_size);
+void auth_deinit(struct node *n);
+void auth_slow(struct node *n);
+void auth_take_users(struct node *n, struct bytes row);
+void auth_hash(struct bytes password, struct buf *out); /* appends USER_HASH digits */
+/* A connection is new, or RESET: it is who its certificate names, else `default`. */
+void auth_begin(struct client *c);
+/* Who a connection is that gives no password; NULL: nobody. */
+struct user *auth_unasked(const struct node *n, const struct io_conn *conn);
+bool auth_protects(const struct node *n,
+                   const struct io_conn *conn); /* protected-mode keeps it out */
+void auth_end(struct client *c);
+/* Who has this name and password, and is on. NULL: nobody; *error then says so. */
+struct user *auth_identify(struct node *n, const struct io_conn *conn, struct bytes name,
+                           struct bytes password, const char **error);
+bool auth_has_turn(struct client *c); /* by its user's maxops, which is then charged */
 /* False: `out` has the error, and the client is who it was. */
 bool auth_check(struct client *c, struct bytes user, struct bytes password, struct reply *out);
 /* Why a new connection is not served, as an error; NULL: it is. */
@@ -42,7 +69,14 @@ bool block_begins(struct request *r);
 void block_free(struct request *r);
 bool block_waits(const struct request *r);
 
-/* ---- client.c ---- */
+/* ---- client.c, connection.c ---- */
+struct address {
+    char text[RING_ADDRESS + 8];
+};
+/* Where this client reaches that node, with TLS or without as here; empty: not known. */
+struct address client_address_of(const struct client *c, uint16_t node);
+void client_cut_off(struct client *c, const char *why);
+void client_give(struct client *c, struct bytes push); /* who is too far behind is cut off */
 extern const struct io_handler client_handler;
 void client_hang_up(struct client *c,
                     bool flush);       /* flush: what its connection has is sent first */
@@ -56,6 +90,11 @@ bool client_may_select(struct client *c, int64_t db, struct reply *out);
 void decrees_turn(struct node *n);
 
 /* ---- dispatch.c ---- */
+/* Does CLIENT PAUSE WRITE hold it back? */
+bool dispatch_pauses(struct node *n, const struct command *cmd, const struct cmd_args *a);
+/* Asks the gate for a client that is, or will be, in `db`. False: `out` has the error. */
+bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
+                     const struct cmd_args *a, struct reply *out);
 /* c->args is a whole command. False: the client is stalled, and it comes again. */
 bool dispatch_command(struct client *c);
 void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -64,7 +103,22 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
 /* As struct call_hooks has it. */
 bool front_keeps(struct request *r);
 
+/* ---- http.c, metrics.c ---- */
+extern const struct io_handler http_handler;
+void http_slow(struct node *n);
+void http_free(struct node *n);
+void metrics_put(struct node *n, struct buf *out); /* in Prometheus's format of text */
+static inline void metrics_head(struct buf *out, const char *name, const char *type,
+                                const char *help)
+{
+    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+}
+void usage_put_metrics(struct node *n, struct buf *out);
+bool cluster_serves(struct node *n);         /* some group has a leader */
+uint32_t cluster_leaderless(struct node *n); /* groups, as far as it knows */
+
 /* ---- info.c ---- */
+void info_put(struct node *n, const struct cmd_args *a, struct buf *text);
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out);
 uint64_t info_memory_bytes(struct node *n); /* resident; 0: not known */
 
@@ -83,7 +137,8 @@ void local_command(struct client *c, const struct command *cmd, const struct cmd
 void locals_init(struct node *n);
 
 /* ---- multi.c ---- */
-bool multi_any(const struct client *c); /* it queues, or watches */
+bool multi_any(const struct client *c);         /* it queues, or watches */
+uint8_t multi_database(const struct client *c); /* that its next command will be in */
 void multi_free(struct client *c);
 int64_t multi_count(const struct client *c); /* commands queued; -1: not in a transaction */
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -111,6 +166,9 @@ void restore_client_gone(struct client *c);
 void undumps_free(struct node *n);
 
 /* ---- script.c ---- */
+/* By its flag no-writes, before it is resolved. What is not known here yet does not: it is fetched,
+ * and its command comes again. */
+bool script_may_write(struct node *n, const struct command *cmd, const struct cmd_args *a);
 void script_init(struct node *n);
 void script_deinit(struct node *n);
 /* Puts a script's or a library's code into the command, if it names any. */
@@ -149,6 +207,7 @@ void status_json(struct node *n, struct buf *out);
 void status_digest(struct node *n, uint32_t group, struct buf *out);
 
 /* ---- usage.c ---- */
+void client_line(struct client *c, struct buf *out);                           /* of CLIENT LIST */
 void usage_note(struct client *c, const struct answer *a, struct bytes reply); /* it leaves */
 void usage_clear(struct node *n);
 void usage_deinit(struct node *n);

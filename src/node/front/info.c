@@ -7,7 +7,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-typedef void info_section(struct client *c, struct buf *out);
+typedef void info_section(struct node *n, struct buf *out);
 
 static const char *port_of(const char *address)
 {
@@ -15,9 +15,8 @@ static const char *port_of(const char *address)
     return colon ? colon + 1 : "0";
 }
 
-static void info_server(struct client *c, struct buf *out)
+static void info_server(struct node *n, struct buf *out)
 {
-    struct node *n = c->node;
     uint64_t up = (n->now - n->started_at) / (1000 * MS);
     buf_printf(out,
                "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
@@ -35,14 +34,17 @@ static void info_server(struct client *c, struct buf *out)
                (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
                (unsigned long long)n->identity.cluster);
     buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_level(n), node_level_max(n));
+    if (n->outside.certificate_ends_s)
+        buf_printf(out, "tls_certificate_ends:%lld\r\n", (long long)n->outside.certificate_ends_s);
+    buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n", n->config.audit != NULL,
+               (unsigned long long)n->outside.audit_lost);
     buf_printf(out, "clock_wrong_ms:%lld\r\n", (long long)clock_wrong_ms(&n->clock));
 }
 
-static void info_clients(struct client *c, struct buf *out)
+static void info_clients(struct node *n, struct buf *out)
 {
     buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
-               c->node->client_count, c->node->config.clients_max,
-               c->node->held_back + c->node->blocked_count);
+               n->client_count, n->config.clients_max, n->held_back + n->blocked_count);
 }
 
 uint64_t info_memory_bytes(struct node *n)
@@ -50,9 +52,8 @@ uint64_t info_memory_bytes(struct node *n)
     return n->config.resident ? n->config.resident(n->config.ctx, UINT64_MAX) : 0;
 }
 
-static void info_memory(struct client *c, struct buf *out)
+static void info_memory(struct node *n, struct buf *out)
 {
-    struct node *n = c->node;
     size_t recent = 0;
     uint64_t memory = info_memory_bytes(n), peak = memory;
     struct rusage u;
@@ -74,9 +75,8 @@ static void info_memory(struct client *c, struct buf *out)
                     "allocator:jemalloc\r\n");
 }
 
-static void info_persistence(struct client *c, struct buf *out)
+static void info_persistence(struct node *n, struct buf *out)
 {
-    struct node *n = c->node;
     struct log_stats s;
     log_stats(n->log, &s);
     buf_printf(out,
@@ -95,27 +95,28 @@ static void info_persistence(struct client *c, struct buf *out)
                (unsigned long long)(s.writes ? s.write_ns_total / s.writes / 1000 : 0),
                (unsigned long long)s.write_ns_max / 1000, n->log_full,
                (unsigned long long)s.reserve_bytes);
+    buf_printf(out, "log_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
+               (unsigned long long)s.write_ns_total / 1000, (long long)io_room(n->io));
     if (n->config.engine) n->config.engine->ops->stats(n->config.engine, out);
 }
 
-static void info_commandstats(struct client *c, struct buf *out)
+static void info_commandstats(struct node *n, struct buf *out)
 {
-    usage_put_commands(c->node, out);
+    usage_put_commands(n, out);
 }
 
-static void info_latencystats(struct client *c, struct buf *out)
+static void info_latencystats(struct node *n, struct buf *out)
 {
-    usage_put_latencies(c->node, out);
+    usage_put_latencies(n, out);
 }
 
-static void info_errorstats(struct client *c, struct buf *out)
+static void info_errorstats(struct node *n, struct buf *out)
 {
-    usage_put_errors(c->node, out);
+    usage_put_errors(n, out);
 }
 
-static void info_stats(struct client *c, struct buf *out)
+static void info_stats(struct node *n, struct buf *out)
 {
-    struct node *n = c->node;
     const struct node_stats *s = &n->stats;
     buf_printf(out,
                "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\ninstantaneous_"
@@ -150,7 +151,11 @@ static void info_stats(struct client *c, struct buf *out)
                (unsigned long long)s->keys_found, (unsigned long long)s->keys_absent,
                (unsigned long long)s->expired, (unsigned long long)n->usage.errors,
                (unsigned long long)s->net_out);
-    const struct post *post = c->node->post;
+    static const char *const denied[] = {"", "cmd", "db", "key", "channel", "auth"};
+    for (int i = DENIED_COMMAND; i <= DENIED_AUTH; i++)
+        buf_printf(out, "acl_access_denied_%s:%llu\r\n", denied[i],
+                   (unsigned long long)s->denied[i]);
+    const struct post *post = n->post;
     buf_printf(out,
                "pubsub_channels:%u\r\npubsub_patterns:%u\r\npubsubshard_channels:%u\r\npubsub_"
                "dropped:%llu\r\n",
@@ -172,9 +177,8 @@ static long long staleness_ms(struct group *g)
     return ns == UINT64_MAX ? -1 : (long long)(ns / MS);
 }
 
-static void info_replication(struct client *c, struct buf *out)
+static void info_replication(struct node *n, struct buf *out)
 {
-    struct node *n = c->node;
     uint32_t leads = 0, here = 0, followers = 0;
     uint64_t follower_bits = 0, offset = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -204,34 +208,36 @@ static void info_replication(struct client *c, struct buf *out)
     }
 }
 
-static void info_cpu(struct client *c, struct buf *out)
+static void info_cpu(struct node *n, struct buf *out)
 {
     struct rusage u;
-    (void)c;
+    (void)n;
     if (getrusage(RUSAGE_SELF, &u)) return;
     buf_printf(out, "used_cpu_sys:%ld.%06ld\r\nused_cpu_user:%ld.%06ld\r\n",
                (long)u.ru_stime.tv_sec, (long)u.ru_stime.tv_usec, (long)u.ru_utime.tv_sec,
                (long)u.ru_utime.tv_usec);
 }
 
-static void info_cluster(struct client *c, struct buf *out)
+static void info_cluster(struct node *n, struct buf *out)
 {
-    struct node *n = c->node;
-    uint32_t nodes = 0, groups = 0;
-    for (uint16_t i = 1; i <= n->node_max; i++) nodes += ring_shows(n, i);
+    uint32_t nodes = 0, groups = 0, silent = 0;
+    for (uint16_t i = 1; i <= n->node_max; i++)
+        if (ring_shows(n, i)) nodes++, silent += !ring_node_heard(n, i);
     for (uint32_t i = 0; i < n->group_count; i++)
         groups += n->group[i]->row.state == RING_GROUP_SERVING;
     buf_printf(out,
                "cluster_enabled:%d\r\ncluster_nodes:%u\r\ncluster_groups:%u\r\n"
                "cluster_map_epoch:%llu\r\n",
                ring_is_cluster(n), nodes, groups, (unsigned long long)n->ring.epoch);
+    buf_printf(out, "cluster_nodes_silent:%u\r\ncluster_groups_without_leader:%u\r\n", silent,
+               cluster_leaderless(n));
 }
 
-static void info_keyspace(struct client *c, struct buf *out)
+static void info_keyspace(struct node *n, struct buf *out)
 {
     int64_t keys[KEYS_DATABASES] = {0};
-    for (uint32_t i = 0; i < c->node->group_count; i++) {
-        const struct shard *s = c->node->group[i]->shard;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct shard *s = n->group[i]->shard;
         for (uint8_t db = 0; s && db < s->tally.dbs; db++) keys[db] += s->tally.db[db].keys;
     }
     for (int db = 0; db < KEYS_DATABASES; db++)
@@ -241,9 +247,8 @@ static void info_keyspace(struct client *c, struct buf *out)
 
 /* For snapshots: attempts at cuts that this node coordinated; how long groups that it leads were
  * held for one; states of replicas that it keeps. */
-static void info_snapshots(struct client *c, struct buf *out)
+static void info_snapshots(struct node *n, struct buf *out)
 {
-    const struct node *n = c->node;
     const struct node_stats *s = &n->stats;
     buf_printf(
         out,
@@ -255,14 +260,13 @@ static void info_snapshots(struct client *c, struct buf *out)
 }
 
 /* Attempts of jobs' tasks, and what maps have given, on this node. */
-static void info_jobs(struct client *c, struct buf *out)
+static void info_jobs(struct node *n, struct buf *out)
 {
-    struct tasks_load load = tasks_load(c->node);
+    struct tasks_load load = tasks_load(n);
     buf_printf(out,
                "job_tasks_at_once:%u\r\njob_tasks_running:%u\r\njob_tasks_waiting:%u\r\n"
                "job_output_bytes:%llu\r\n",
-               tasks_slots(c->node), load.running, load.waiting,
-               (unsigned long long)load.output_bytes);
+               tasks_slots(n), load.running, load.waiting, (unsigned long long)load.output_bytes);
 }
 
 static void turn_put(struct buf *out, const char *name, const struct io_turn *t)
@@ -275,12 +279,12 @@ static void turn_put(struct buf *out, const char *name, const struct io_turn *t)
 }
 
 /* Turns of the node's one thread: while one lasts nobody is answered, other nodes included. */
-static void info_turns(struct client *c, struct buf *out)
+static void info_turns(struct node *n, struct buf *out)
 {
     struct io_turns t;
-    io_turns(c->node->io, &t);
+    io_turns(n->io, &t);
     buf_printf(out, "turns_over_10ms:%llu\r\nreads_on_other_threads:%llu\r\n",
-               (unsigned long long)t.count, (unsigned long long)c->node->stats.reads_away);
+               (unsigned long long)t.count, (unsigned long long)n->stats.reads_away);
     turn_put(out, "longest", &t.longest);
     turn_put(out, "lately", &t.lately);
 }
@@ -319,15 +323,19 @@ static bool section_wanted(const struct cmd_args *a, const char *name)
     return false;
 }
 
+void info_put(struct node *n, const struct cmd_args *a, struct buf *text)
+{
+    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
+        if (!section_wanted(a, sections[i].name)) continue;
+        buf_printf(text, "%s# %s\r\n", text->size ? "\r\n" : "", sections[i].title);
+        sections[i].fn(n, text);
+    }
+}
+
 void info_command(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     struct buf text = {0};
-    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
-        if (!section_wanted(a, sections[i].name)) continue;
-        if (text.size) buf_append_bytes(&text, BYTES("\r\n"));
-        buf_printf(&text, "# %s\r\n", sections[i].title);
-        sections[i].fn(c, &text);
-    }
+    info_put(c->node, a, &text);
     reply_verbatim(out, buf_bytes(&text));
     buf_deinit(&text);
 }

@@ -21,27 +21,28 @@ static void maint_notifications(struct local *l)
 
 const struct local_row leave_locals[] = {{"client|maint_notifications", maint_notifications}, {0}};
 
-/* Clients spread over all that can take them. NULL: there is none. */
-static const char *other_home(struct node *n, const struct client *c)
+/* Clients spread over all that can take them. 0: there is none. */
+static uint16_t other_home(struct node *n, const struct client *c)
 {
     for (uint16_t i = 0; i < n->node_max; i++) {
         uint16_t id = (uint16_t)((c->id + i) % n->node_max + 1);
         const struct ring_node *row = &n->ring_node[id];
         if (row->state == RING_NODE_SERVING && !row->witness && ring_node_heard(n, id) &&
             peer_takes_leaders(n, id))
-            return node_client_address(n, id);
+            return id;
     }
-    return NULL;
+    return 0;
 }
 
 /* What a connection has, its client may not take along : such a one is closed in the
  * end, which all clients notice. */
 static bool may_move(const struct client *c)
 {
-    return c->version == 3 && !c->db && !c->listener && !c->session && !multi_any(c) && !c->closing;
+    return c->version == 3 && !c->db && !c->listener && list_empty(&c->monitor) && !c->session &&
+           !multi_any(c) && !c->closing;
 }
 
-static void tell_to_move(struct client *c, const char *home)
+static void tell_to_move(struct client *c, uint16_t home)
 {
     struct buf text = {0};
     struct reply out = {&text, 3};
@@ -49,7 +50,8 @@ static void tell_to_move(struct client *c, const char *home)
     reply_bulk_str(&out, "MOVING");
     reply_i64(&out, c->node->wall_ms); /* a number that rises, from node to node too */
     reply_i64(&out, MOVE_SECONDS);
-    c->moves == CLIENT_MOVES ? reply_bulk_str(&out, home) : reply_nil(&out);
+    c->moves == CLIENT_MOVES ? reply_bulk_str(&out, client_address_of(c, home).text)
+                             : reply_nil(&out);
     client_tell(c, buf_bytes(&text));
     buf_deinit(&text);
     c->moves = CLIENT_TOLD;
@@ -62,7 +64,7 @@ uint32_t leave_tell(struct node *n)
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         bool asks = c->moves == CLIENT_MOVES || c->moves == CLIENT_MOVES_ALONE;
-        const char *home = asks && may_move(c) ? other_home(n, c) : NULL;
+        uint16_t home = asks && may_move(c) ? other_home(n, c) : 0;
         if (home) tell_to_move(c, home);
         told += c->moves == CLIENT_TOLD;
     }
@@ -111,7 +113,8 @@ bool node_stop(struct node *n)
     if (n->client_listener) {
         if ((leave_tell(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS) return false;
         io_unlisten(n->io, n->client_listener);
-        n->client_listener = NULL;
+        if (n->tls_listener) io_unlisten(n->io, n->tls_listener);
+        n->client_listener = n->tls_listener = NULL;
         v->since = v->busy_at = n->now;
     }
     close_clients(n);

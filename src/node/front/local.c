@@ -57,7 +57,8 @@ static void local_reset(struct local *l)
     c->db = 0;
     c->reply_mode = CLIENT_REPLY_ON;
     c->name[0] = 0;
-    c->known = !l->n->password.size;
+    auth_begin(c);
+    list_remove(&c->monitor);
     c->readonly = c->no_evict = c->no_touch = false;
     c->moves = CLIENT_STAYS;
     multi_free(c);
@@ -135,7 +136,7 @@ static void local_auth(struct local *l)
 {
     if (l->a->count > 3)
         reply_error(l->out, ERR_SYNTAX);
-    else if (l->a->count == 2 && !l->n->password.size)
+    else if (l->a->count == 2 && l->n->access.users->user[0]->nopass)
         reply_error(l->out, "ERR AUTH <password> called without any password configured for the "
                             "default user. Are you sure your configuration is correct?");
     else if (auth_check(l->c, l->a->count == 3 ? l->a->v[1] : BYTES("default"),
@@ -176,7 +177,7 @@ static void local_hello(struct local *l)
             return;
         }
     }
-    if (auth_is_stranger(c)) {
+    if (c->stranger) {
         reply_error(l->out, "NOAUTH HELLO must be called with the client already authenticated, or "
                             "with AUTH <user> <pass> behind its version");
         return;
@@ -250,6 +251,13 @@ static void local_time(struct local *l)
     reply_array(l->out, 2);
     reply_bulk_i64(l->out, ms / 1000);
     reply_bulk_i64(l->out, ms % 1000 * 1000);
+}
+
+/* Who is told OK goes on to copy a file. */
+static void local_save(struct local *l)
+{
+    reply_error(l->out,
+                "ERR all that was acknowledged is on disk; for a dump run `synod export FILE.rdb`");
 }
 
 static void local_lastsave(struct local *l)
@@ -502,6 +510,9 @@ static const struct local_row locals[] = {
     {"asking", local_ok},
     {"auth", local_auth},
     {"begin", local_begin},
+    {"bgrewriteaof", local_ok},
+    {"bgsave", local_save},
+    {"save", local_save},
     {"commit", local_commit},
     {"delmatch", local_spread},
     {"discard", local_discard},
@@ -586,18 +597,11 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void locals_init(struct node *n)
 {
-    const struct local_row *all[] = {locals,     client_locals, cluster_locals, config_locals,
-                                     job_locals, leave_locals,  pubsub_locals,  snapshot_locals};
+    const struct local_row *all[] = {locals,         acl_locals,     audit_locals, client_locals,
+                                     cluster_locals, config_locals,  job_locals,   leave_locals,
+                                     pubsub_locals,  snapshot_locals};
     n->locals = mem_zalloc(command_rows() * sizeof *n->locals);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_row *row = all[i]; row->name; row++) bind_row(n, row->name, row);
     (void)command_children(NULL, bind_help, n);
-}
-
-void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                   struct reply *out)
-{
-    const struct local_row *row = c->node->locals[command_index(cmd)];
-    ASSERT(row); /* tests/node/test_clients.c asks every one */
-    row->fn(&(struct local){c, c->node, cmd, a, out, row});
 }

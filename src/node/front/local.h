@@ -44,10 +44,12 @@ struct local_row {
     int what;         /* for a function that serves several rows, */
     const char *text; /* ... or this */
 };
-extern const struct local_row client_locals[], cluster_locals[], config_locals[], job_locals[],
-    leave_locals[], pubsub_locals[], snapshot_locals[];
+extern const struct local_row acl_locals[], audit_locals[], client_locals[], cluster_locals[],
+    config_locals[], job_locals[], leave_locals[], pubsub_locals[], snapshot_locals[];
 
 /* Answers by what the map's keeper says to these words, once all nodes have it (decree.c). */
 void decree(struct local *l, struct bytes *word, uint32_t count);
+
+void acl_require(struct local *l, struct bytes password); /* of `default`; empty: none */
 
 #endif

@@ -19,6 +19,8 @@
 struct multi {
     bool on, broken; /* broken: a command was refused, so EXEC will be */
     uint32_t flags;  /* of all commands, or'ed */
+    bool selects;
+    uint8_t selected; /* by the last SELECT among them */
     uint32_t count;
     struct buf items;   /* blobs, as in redis/multi.h */
     struct buf watches; /* what EXEC sends of them */
@@ -33,6 +35,11 @@ static struct multi *multi_of(struct client *c)
 uint32_t multi_flags(const struct client *c)
 {
     return c->multi && c->multi->on ? c->multi->flags : 0;
+}
+
+uint8_t multi_database(const struct client *c)
+{
+    return c->multi && c->multi->selects ? c->multi->selected : c->db;
 }
 
 bool multi_any(const struct client *c)
@@ -68,12 +75,14 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
     struct buf item = {0};
     if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_named(a), out))
         return multi_break(c);
+    if (cmd->kind == CMD_IS_SELECT) m->selects = true, m->selected = (uint8_t)database_named(a);
     multi_put_command(&item, a);
     bool fits = m->count < COUNT_MAX && m->items.size + item.size <= ITEMS_MAX;
     if (fits) {
         buf_blob(&m->items, buf_bytes(&item));
         m->count++;
         m->flags |= cmd->flags;
+        if (cmd->kind == CMD_IS_FCALL || dispatch_pauses(c->node, cmd, a)) m->flags |= CMD_PAUSED;
         reply_simple(out, "QUEUED");
     } else {
         m->broken = true;
@@ -87,7 +96,7 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 
 static void multi_end(struct multi *m)
 {
-    m->on = m->broken = false;
+    m->on = m->broken = m->selects = false;
     m->flags = 0;
     m->count = 0;
     buf_deinit(&m->items);
@@ -208,6 +217,26 @@ void multi_selected(struct request *r)
     if (got.status == OUTCOME_UNKNOWN) c->closing = true; /* it cannot know where it is */
 }
 
+/* Rights may have changed since they were queued. */
+static bool is_still_allowed(struct client *c, struct reply *out)
+{
+    struct buf storage = {0};
+    struct cmd_args a;
+    struct reader r = reader_of(buf_bytes(&c->multi->items));
+    bool allowed = true;
+    for (uint8_t db = c->db;
+         allowed && reader_left(&r) && multi_get_command(reader_blob(&r), &a, &storage);) {
+        const struct command *cmd = command_find(&a, NULL);
+        if (cmd->kind == CMD_IS_EVAL &&
+            user_judge(c->user, cmd, &a, db).kind) /* it may have been: */
+            cmd = command_named(cmd->flags & CMD_WRITE ? "evalsha" : "evalsha_ro");
+        allowed = dispatch_admits(c, db, cmd, &a, out);
+        if (cmd->kind == CMD_IS_SELECT) db = (uint8_t)database_named(&a);
+    }
+    buf_deinit(&storage);
+    return allowed;
+}
+
 void multi_end_exec(struct client *c, bool traced, struct bytes token, struct reply *out)
 {
     struct multi *m = c->multi;
@@ -220,6 +249,8 @@ void multi_end_exec(struct client *c, bool traced, struct bytes token, struct re
         reply_error(out, "EXECABORT Transaction discarded because of previous errors.");
         return;
     }
+    if (c->ticket && !MUTANT(MUTANT_EXEC_UNJUDGED) && !is_still_allowed(c, out))
+        return multi_end(m);
     struct multi whole = *m; /* commands of it that are answered here may end it */
     *m = (struct multi){0};
     uint32_t head = token.size && whole.flags & CMD_WRITE ? 3 : 0; /* of the token */

@@ -7,7 +7,8 @@
  * wait 'n' a notice (redis/notice.h)
  *
  * A new connection begins with all counts. Until they have come its node gets every notice. */
-#include "node/front/post.h"
+#include "node/front/front.h"
+#include "redis/events.h"
 #include "base/mem.h"
 
 #define FRAME_BYTES (32u << 10)
@@ -180,23 +181,6 @@ struct delivery {
     uint64_t ns; /* roughly, so far */
 };
 
-static void give(struct client *c, struct bytes text)
-{
-    struct node *n = c->node;
-    size_t behind = io_conn_backlog(c->conn) + c->held.size - c->held_at;
-    if (c->closing) return;
-    if (behind + text.size > IO_OUT_LOW) {
-        budget_take(n, text.size);
-        if (behind > LISTENER_BEHIND_MAX || !budget_left(n)) {
-            c->closing = c->listener->too_slow = true;
-            n->clients_at = 0;
-            return;
-        }
-    }
-    n->stats.net_out += text.size;
-    client_tell(c, text);
-}
-
 static void deliver_to(void *ctx, struct topic *t)
 {
     static const char *const word[] = {"message", "smessage", "pmessage"};
@@ -212,7 +196,7 @@ static void deliver_to(void *ctx, struct topic *t)
     for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
         struct client *c = LIST_OF(l, struct subscription, of_topic)->client;
         d->text.data[0] = c->version == 3 ? '>' : '*'; /* all else is alike */
-        give(c, buf_bytes(&d->text));
+        if (!c->ticket || events_may_hear(c->user, &d->notice)) client_give(c, buf_bytes(&d->text));
     }
     d->ns += t->here * (20 + d->text.size / 8);
 }

@@ -37,7 +37,6 @@ struct listener {
     struct map by_topic; /* its id -> the subscription */
     struct list subscriptions[TOPIC_KINDS];
     uint32_t count[TOPIC_KINDS];
-    bool too_slow; /* it gets nothing more, and is closed soon (client.c) */
 };
 
 struct post_peer {

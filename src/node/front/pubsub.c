@@ -1,5 +1,6 @@
 /* SUBSCRIBE, UNSUBSCRIBE and their like; PUBSUB. `what` of a row is the kind of its topics. */
 #include "node/front/local.h"
+#include "redis/events.h"
 
 #define PATTERN_MAX 1024u  /* bytes: each notice is held against each pattern */
 #define NAMES_MAX   10000u /* in one command */
@@ -59,7 +60,10 @@ static void unsubscribe(struct local *l)
 /* Clients of a server that redirects ask every node, and add up. */
 static uint32_t subscribers(const struct local *l, const struct topic *t)
 {
-    return !t ? 0 : l->n->config.redirect ? t->here : t->here + t->elsewhere;
+    if (!t || !user_may_listen(l->c->user, t->name, t->kind == TOPIC_PATTERN) ||
+        (l->c->ticket && !events_may_hear(l->c->user, &(struct notice){t->kind, t->name})))
+        return 0;
+    return l->n->config.redirect ? t->here : t->here + t->elsewhere;
 }
 
 /* Of patterns, how many there are. */

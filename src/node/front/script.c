@@ -20,6 +20,7 @@
 
 struct script_name {
     struct bytes function, code;
+    uint8_t flags;
 };
 
 /* ---- life ---- */
@@ -101,7 +102,7 @@ static void index_library(struct scripts *s, const struct script_library *l, uin
             *capacity = 2 * *capacity + 16;
             s->name = mem_realloc(s->name, *capacity * sizeof *s->name);
         }
-        s->name[s->names++] = (struct script_name){f.name, l->code};
+        s->name[s->names++] = (struct script_name){f.name, l->code, f.flags};
     }
 }
 
@@ -235,6 +236,21 @@ static void mark_known(struct node *n, struct cmd_args *a)
         else if (a->v[i].size != SHA1_HEX)
             a->v[i] = BYTES("-");
     }
+}
+
+bool script_may_write(struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    struct script_head head = {.flags = SCRIPT_NO_WRITES};
+    struct buf error = {0};
+    struct bytes body = a->v[1];
+    if (cmd->kind == CMD_IS_FCALL) {
+        const struct script_name *found = function_named(&n->scripts, body);
+        if (found) head.flags = found->flags;
+    } else if (cmd->kind == CMD_IS_EVAL || script_engine_body(n->scripts.engine, a->v[1], &body)) {
+        (void)script_head_of_script(body, &head, &error);
+    }
+    buf_deinit(&error);
+    return !(head.flags & SCRIPT_NO_WRITES);
 }
 
 enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a,

@@ -89,9 +89,15 @@ bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
     struct peer *p = n->peers[leader];
     size_t before = c->held.size;
     if (!n->config.redirect || !p || !p->client[0]) return false;
-    reply_errorf(&(struct reply){&c->held, c->version}, "MOVED %u %s", slot, p->client);
+    reply_errorf(&(struct reply){&c->held, c->version}, "MOVED %u %s", slot,
+                 client_address_of(c, leader).text);
     client_answer(c, HOLD_NONE, before);
     return true;
+}
+
+static struct run_options options_of(const struct client *c)
+{
+    return (struct run_options){c->version, c->db, .room = REPLY_MAX, .ticket = c->ticket};
 }
 
 /* READONLY: a replica here answers, if it is known to be no staler than the client allows, and has
@@ -106,7 +112,7 @@ static bool answer_stale(struct client *c, const struct command *cmd, const stru
     if (!client_may_read(c, g) || !txn_may_read(g, cmd, a)) return false;
     /* Its leader may hold for a cut what is here already. */
     if (c->node->now < g->stale_after && !MUTANT(MUTANT_CUT_STALE)) return false;
-    if (!seat_run_stale(g, cmd, a, c->version, c->db, &c->held)) return false;
+    if (!seat_run_stale(g, cmd, a, options_of(c), &c->held)) return false;
     c->node->stats.reads_stale++;
     client_answer(c, HOLD_NONE, before);
     return true;
@@ -150,8 +156,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         return;
     }
     if (cmd->flags & CMD_WRITE) client_wrote(c, g->id);
-    switch (seat_run(g, cmd, a, (struct run_options){c->version, c->db, false, REPLY_MAX, NULL},
-                     &c->held, &hold)) {
+    switch (seat_run(g, cmd, a, options_of(c), &c->held, &hold)) {
     case RAN_DONE:
         if (n->view.notices.size)
             answer_with_notices(make_request(c, cmd, a, g, slot), hold, before);

@@ -7,7 +7,8 @@ struct setting {
     const char *name;
     void (*get)(struct node *n, struct buf *out);
     bool (*set)(struct node *n, struct bytes value);
-    const char *decree; /* it is the cluster's, under this name: `set` only checks */
+    void (*decree)(struct local *l,
+                   struct bytes value); /* it is the cluster's: `set` only checks */
 };
 
 static void get_empty(struct node *n, struct buf *out)
@@ -55,10 +56,23 @@ static void get_cluster(struct node *n, struct buf *out)
     buf_append_bytes(out, bytes_str(ring_is_cluster(n) ? "yes" : "no"));
 }
 
+static void get_bind(struct node *n, struct buf *out)
+{
+    const char *at = n->config.bind_client ? n->config.bind_client : n->listen;
+    if (strchr(at, '/')) at = strrchr(at, '/') + 1;
+    buf_append(out, at, (size_t)(strrchr(at, ':') - at));
+}
+
 static void get_port(struct node *n, struct buf *out)
 {
     const char *colon = strrchr(n->listen, ':');
     buf_append_bytes(out, bytes_str(colon ? colon + 1 : "0"));
+}
+
+static void get_tls_port(struct node *n, struct buf *out)
+{
+    buf_append_bytes(out,
+                     bytes_str(n->config.bind_tls ? strrchr(n->config.bind_tls, ':') + 1 : "0"));
 }
 
 static void get_clients(struct node *n, struct buf *out)
@@ -180,19 +194,6 @@ static bool set_script_time(struct node *n, struct bytes value)
     return true;
 }
 
-static void get_password(struct node *n, struct buf *out)
-{
-    buf_append_bytes(out, buf_bytes(&n->password));
-}
-
-static bool set_password(struct node *n, struct bytes value)
-{
-    if (value.size > NODE_PASSWORD_MAX) return false;
-    buf_clear(&n->password);
-    buf_append_bytes(&n->password, value);
-    return true;
-}
-
 static void get_protected(struct node *n, struct buf *out)
 {
     (n->config.protected_mode ? get_yes : get_no)(n, out);
@@ -217,6 +218,17 @@ static bool check_events(struct node *n, struct bytes value)
     return events_parse(value, &(uint16_t){0});
 }
 
+static void decree_events(struct local *l, struct bytes value)
+{
+    decree(l, (struct bytes[]){BYTES("events"), value}, 2);
+}
+
+static bool check_password(struct node *n, struct bytes value)
+{
+    (void)n;
+    return value.size <= NODE_PASSWORD_MAX;
+}
+
 static void get_bulk(struct node *n, struct buf *out)
 {
     (void)n;
@@ -229,23 +241,28 @@ static const struct setting settings[] = {
     {"begin-timeout-max", get_begin_max, set_begin_max},
     {"busy-reply-threshold", get_script_time, set_script_time},
     {"cluster-enabled", get_cluster, NULL},
+    {"bind", get_bind, NULL},
+    {"daemonize", get_no, NULL},
+    {"replicaof", get_empty, NULL},
+    {"slaveof", get_empty, NULL},
     {"databases", get_databases, NULL},
     {"lua-time-limit", get_script_time, set_script_time},
     {"maxclients", get_clients, set_clients},
     {"maxmemory", get_maxmemory, NULL},
+    {"maxmemory-clients", get_maxmemory, NULL},
     {"maxmemory-policy", get_policy, NULL},
     {"node-memory", get_budget, set_budget},
-    {"notify-keyspace-events", get_events, check_events, "events"},
+    {"notify-keyspace-events", get_events, check_events, decree_events},
     {"port", get_port, NULL},
     {"protected-mode", get_protected, set_protected},
     {"proto-max-bulk-len", get_bulk, NULL},
     {"read-mode", get_read_mode, set_read_mode},
-    {"requirepass", get_password, set_password},
+    {"requirepass", get_empty, check_password, acl_require},
     {"slowlog-log-slower-than", get_slow, set_slow},
     {"slowlog-max-len", get_slow_max, set_slow_max},
     {"snapshot-rate", get_snapshot_rate, set_snapshot_rate},
     {"timeout", get_idle, set_idle},
-    {"tls-port", get_maxmemory, NULL},
+    {"tls-port", get_tls_port, NULL},
     {"cluster-announce-ip", get_empty, NULL},
     {"replica-read-only", get_no, NULL},
 };
@@ -259,6 +276,7 @@ static const struct kept {
     {"active-expire-effort", "1"},
     {"activedefrag", "no"},
     {"activerehashing", "yes"},
+    {"aof-use-rdb-preamble", "yes"},
     {"client-output-buffer-limit",
      "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60"},
     {"client-query-buffer-limit", "1073741824"},
@@ -361,13 +379,24 @@ static bool is_already(struct node *n, const struct setting *s, struct bytes val
     return same;
 }
 
+static bool names_twice(const struct cmd_args *a)
+{
+    if (a->count / 2 > SETTING_COUNT + KEPT_COUNT) return true;
+    for (uint32_t i = 2; i < a->count; i += 2)
+        for (uint32_t j = 2; j < i; j += 2)
+            if (bytes_compare_nocase(a->v[i], a->v[j]) == 0) return true;
+    return false;
+}
+
 static void local_config_set(struct local *l)
 {
-    struct bytes decreed[2] = {0};
+    uint32_t decreed = 0;
     if (l->a->count % 2) {
         reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
         return;
     }
+    if (names_twice(l->a))
+        return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
     for (uint32_t i = 2; i + 1 < l->a->count; i += 2) {
         struct bytes name = l->a->v[i];
         const struct setting *s = setting_find(name);
@@ -395,11 +424,11 @@ static void local_config_set(struct local *l)
             return;
         }
         if (!s->decree) continue;
-        if (decreed[0].size)
+        if (decreed)
             return reply_error(l->out, "ERR set what is the whole cluster's one at a time");
-        decreed[0] = bytes_str(s->decree), decreed[1] = l->a->v[i + 1];
+        decreed = i;
     }
-    decreed[0].size ? decree(l, decreed, 2) : reply_ok(l->out);
+    decreed ? setting_find(l->a->v[decreed])->decree(l, l->a->v[decreed + 1]) : reply_ok(l->out);
 }
 
 static void local_config_rewrite(struct local *l)

@@ -186,16 +186,17 @@ static void list(struct local *l)
 /* ---- splits ---- */
 
 /* turn: whose turn it is to be the first of the followers. */
-static void put_nodes(struct node *n, uint32_t group, uint32_t turn, struct reply *out)
+static void put_nodes(const struct client *c, uint32_t group, uint32_t turn, struct reply *out)
 {
+    struct node *n = c->node;
     uint16_t node[PAXOS_MEMBERS_MAX];
     uint32_t count = snapshot_holders(n, group, node), followers = count;
     const struct group *g = group_named(n, group);
     if (count && node[count - 1] == group_leader_node(g)) followers--;
     reply_array(out, count);
     for (uint32_t i = 0; i < followers; i++)
-        reply_bulk_str(out, node_client_address(n, node[(turn + i) % followers]));
-    if (followers < count) reply_bulk_str(out, node_client_address(n, node[followers]));
+        reply_bulk_str(out, client_address_of(c, node[(turn + i) % followers]).text);
+    if (followers < count) reply_bulk_str(out, client_address_of(c, node[followers]).text);
 }
 
 static void take_splits(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
@@ -203,7 +204,7 @@ static void take_splits(struct inquiry *q, const struct cut_snapshot *s, struct 
     int64_t wanted = 1;
     size_t count = 0;
     uint32_t turn = 0;
-    if (!s) {
+    if (!s || !q->r->client) {
         put_none(out);
         return;
     }
@@ -223,7 +224,7 @@ static void take_splits(struct inquiry *q, const struct cut_snapshot *s, struct 
             (void)snprintf(text, sizeof text, "%u-%u", lo, hi - 1);
             reply_array(out, 2);
             reply_bulk_str(out, text);
-            put_nodes(q->node, p.group, turn++, out);
+            put_nodes(q->r->client, p.group, turn++, out);
         }
     }
 }

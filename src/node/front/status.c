@@ -235,6 +235,9 @@ void status_json(struct node *n, struct buf *out)
                   (int)n->ring.replicas, "grace_ms", (json_int_t)n->ring.grace_ms, "moves_max",
                   (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys,
                   "states_kept", (json_int_t)n->pins, "nodes", nodes, "groups", groups);
+    if (n->outside.certificate_ends_s)
+        json_object_set_new(json_object_get(whole, "cluster"), "certificate_ends",
+                            json_integer(n->outside.certificate_ends_s));
     char *text = json_dumps(whole, JSON_COMPACT);
     if (text) buf_append_bytes(out, bytes_str(text));
     free(text);

@@ -216,3 +216,79 @@ void usage_histograms(struct node *n, const struct cmd_args *a, struct reply *ou
     buf_append_bytes(out->out, buf_bytes(&items));
     buf_deinit(&items);
 }
+
+/* ---- for Prometheus ---- */
+
+static void put_calls(const struct command *c, const struct command_usage *u, void *ctx)
+{
+    char name[COMMAND_NAME_MAX];
+    command_full_name(c, name);
+    buf_printf(ctx, "redis_commands_total{cmd=\"%s\"} %llu\n", name, (unsigned long long)u->calls);
+}
+
+static void put_seconds(const struct command *c, const struct command_usage *u, void *ctx)
+{
+    char name[COMMAND_NAME_MAX];
+    command_full_name(c, name);
+    buf_printf(ctx, "redis_commands_duration_seconds_total{cmd=\"%s\"} %.6f\n", name,
+               (double)u->micros / 1e6);
+}
+
+#define HISTOGRAM "synod_command_duration_seconds"
+
+/* From 128 µs to 8 s. */
+static void put_buckets(const struct command *c, const struct command_usage *u, void *ctx)
+{
+    char name[COMMAND_NAME_MAX];
+    unsigned long long seen = 0, all = u->calls;
+    command_full_name(c, name);
+    for (unsigned b = 0; b <= 23; b++) {
+        seen += u->bucket[b];
+        if (b >= 7)
+            buf_printf(ctx, HISTOGRAM "_bucket{cmd=\"%s\",le=\"%u.%06u\"} %llu\n", name,
+                       (1u << b) / 1000000, (1u << b) % 1000000, seen);
+    }
+    buf_printf(ctx, HISTOGRAM "_bucket{cmd=\"%s\",le=\"+Inf\"} %llu\n", name, all);
+    buf_printf(ctx, HISTOGRAM "_sum{cmd=\"%s\"} %.6f\n", name, (double)u->micros / 1e6);
+    buf_printf(ctx, HISTOGRAM "_count{cmd=\"%s\"} %llu\n", name, all);
+}
+
+void usage_put_metrics(struct node *n, struct buf *out)
+{
+    metrics_head(out, "redis_commands_total", "counter", "Commands answered.");
+    each_used(n, put_calls, out);
+    metrics_head(out, "redis_commands_duration_seconds_total", "counter",
+                 "Time that their clients waited.");
+    each_used(n, put_seconds, out);
+    metrics_head(out, HISTOGRAM, "histogram",
+                 "From a command's arrival until its answer could leave.");
+    each_used(n, put_buckets, out);
+}
+
+/* ---- of one client ---- */
+
+void client_line(struct client *c, struct buf *out)
+{
+    struct node *n = c->node;
+    char command[COMMAND_NAME_MAX] = "NULL";
+    if (c->last_command) command_full_name(c->last_command, command);
+    buf_printf(out,
+               "id=%llu addr=%s laddr=%s fd=%llu name=%s age=%llu idle=%llu flags=%s db=%u sub=%u "
+               "psub=%u ssub=%u multi=%lld qbuf=0 qbuf-free=0 ",
+               (unsigned long long)c->id, c->conn->peer, n->listen, (unsigned long long)c->id,
+               c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
+               (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
+               c->barrier && c->barrier->blocked ? "b"
+               : multi_count(c) >= 0             ? "x"
+               : c->listener                     ? "P"
+               : !list_empty(&c->monitor)        ? "O"
+               : c->readonly                     ? "r"
+                                                 : "N",
+               c->db, listener_count(c, TOPIC_CHANNEL), listener_count(c, TOPIC_PATTERN),
+               listener_count(c, TOPIC_SHARD), (long long)multi_count(c));
+    buf_printf(out,
+               "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
+               "cmd=%s user=%s redir=-1 resp=%u lib-name=%s lib-ver=%s\n",
+               c->conn->out.size, c->held.capacity, sizeof *c + c->held.capacity, command,
+               c->user->name, c->version, c->lib_name, c->lib_version);
+}

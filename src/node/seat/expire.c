@@ -18,7 +18,7 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
     }
     if (locks_bar(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
     v->db = due.db;
-    node_equip(g->node, v);
+    node_equip(g->node, 0, v);
     if (due.kind == KEYS_FIELDS)
         fields_sweep_row(v, row);
     else

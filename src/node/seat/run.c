@@ -29,6 +29,7 @@ struct run {
     size_t wanted; /* by the reply, if that is more */
     bool leads;    /* it is evaluated by the leader */
     struct content_ahead *ahead;
+    uint32_t ticket;
     struct buf written; /* keys (blobs) that scripts came to, to write to them */
 };
 
@@ -63,7 +64,7 @@ static void run_command(void *ctx, struct view *v)
     size_t before = r->reply.out->size;
     v->reply_max = before + r->room;
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
-    node_equip(r->group->node, v);
+    node_equip(r->group->node, r->ticket, v);
     v->touch = touch;
     v->touch_ctx = r;
     if (seat_may_read_away(r->command))
@@ -157,7 +158,8 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
 {
     struct node *n = g->node;
     struct reply reply = {out, o.version};
-    struct run run = {cmd, a, reply, g, o.room, .leads = true, .ahead = o.ahead};
+    struct run run = {
+        cmd, a, reply, g, o.room, .leads = true, .ahead = o.ahead, .ticket = o.ticket};
     bool sees_all = cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE;
     struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd),
                               .db = o.db};
@@ -202,11 +204,11 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
 }
 
 bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    uint8_t version, uint8_t db, struct buf *out)
+                    struct run_options o, struct buf *out)
 {
     struct node *n = g->node;
-    struct run run = {cmd, a, {out, version}, g, REPLY_MAX, .leads = false};
-    struct shard_task task = {.run = run_command, .ctx = &run, .db = db};
+    struct run run = {cmd, a, {out, o.version}, g, o.room, .ticket = o.ticket};
+    struct shard_task task = {.run = run_command, .ctx = &run, .db = o.db};
     size_t before = out->size;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
     if (result == SHARD_DONE && !n->view.notices.size) return true;

@@ -183,13 +183,14 @@ struct run_options {
     bool block; /* read the disk rather than miss */
     size_t room;
     struct content_ahead *ahead; /* what is written of it already, or NULL */
+    uint32_t ticket;             /* of who asks (redis/users.h) */
 };
 enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                   struct run_options o, struct buf *out, struct hold *hold);
 /* Reads what is applied here, at a replica that does not lead. False: it would take the disk;
  * nothing was appended. */
 bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    uint8_t version, uint8_t db, struct buf *out);
+                    struct run_options o, struct buf *out);
 /* Why the view refused; effects_max: bytes. */
 void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_max);
 void seat_reply_failed(struct reply *out); /* the engine did */

@@ -42,10 +42,16 @@ void proof_begin(struct proof *p, struct bytes secret, bool dials, const uint64_
     if (dials) say(p->challenge[dials], out);
 }
 
+static bool is_right(const struct proof *p, struct bytes response)
+{
+    uint8_t right[PROOF_SIZE];
+    response_of(p, !p->dials, right);
+    return CRYPTO_memcmp(right, response.data, PROOF_SIZE) == 0;
+}
+
 void proof_step(struct proof *p, uint8_t type, struct bytes payload, struct buf *out)
 {
     enum proof_state was = p->state;
-    uint8_t right[PROOF_SIZE];
     p->state = PROOF_FAILED;
     if (type != WIRE_PROOF || payload.size != PROOF_SIZE) return;
     if (was == PROOF_CHALLENGE) {
@@ -53,17 +59,9 @@ void proof_step(struct proof *p, uint8_t type, struct bytes payload, struct buf 
         p->dials ? respond(p, out) : say(p->challenge[false], out);
         p->state = PROOF_RESPONSE;
     } else if (was == PROOF_RESPONSE) {
-        response_of(p, !p->dials, right);
-        if (CRYPTO_memcmp(right, payload.data, PROOF_SIZE) != 0) return;
+        if (p->other.size && !is_right(p, payload)) p->secret = p->other;
+        if (!is_right(p, payload)) return;
         if (!p->dials) respond(p, out);
         p->state = PROOF_DONE;
     }
-}
-
-bool proof_same(struct bytes a, struct bytes b)
-{
-    uint8_t x[PROOF_SIZE], y[PROOF_SIZE];
-    mac(BYTES("same"), a, x);
-    mac(BYTES("same"), b, y);
-    return CRYPTO_memcmp(x, y, PROOF_SIZE) == 0;
 }

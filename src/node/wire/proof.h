@@ -20,6 +20,7 @@ struct proof {
     enum proof_state state;
     bool dials;
     struct bytes secret;              /* borrowed for as long as this is used */
+    struct bytes other;               /* that who listens takes too; set behind proof_begin */
     uint8_t challenge[2][PROOF_SIZE]; /* [dials] */
 };
 
@@ -29,7 +30,5 @@ void proof_begin(struct proof *p, struct bytes secret, bool dials, const uint64_
                  struct buf *out);
 /* The next frame of the other end. */
 void proof_step(struct proof *p, uint8_t type, struct bytes payload, struct buf *out);
-/* In a time that tells nothing of where they differ. */
-bool proof_same(struct bytes a, struct bytes b);
 
 #endif

@@ -425,8 +425,9 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
     buf_u8(rows, (uint8_t)(c->version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
-                           (c->db ? 0x20 : 0)));
+                           (c->db ? 0x20 : 0) | (c->ticket ? 0x10 : 0)));
     if (c->db) buf_u8(rows, c->db);
+    if (c->ticket) buf_u32(rows, c->ticket);
     if (c->slot_hi) buf_u16(rows, c->slot_lo), buf_u16(rows, c->slot_hi);
     buf_varint(rows, c->room);
     buf_varint(rows, c->args.count);
@@ -450,7 +451,8 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     bool ranged = (c->version & 0x40) != 0;
     c->db = c->version & 0x20 ? reader_u8(r) : 0;
     if (c->db >= KEYS_DATABASES) return false;
-    c->version &= 0x1f;
+    c->ticket = c->version & 0x10 ? reader_u32(r) : 0;
+    c->version &= 0x0f;
     c->slot_lo = ranged ? reader_u16(r) : 0;
     c->slot_hi = ranged ? reader_u16(r) : 0;
     if (c->slot_hi > SLOT_COUNT || (ranged && c->slot_lo >= c->slot_hi)) return false;

@@ -99,7 +99,8 @@ struct wire_state {
 };
 
 struct wire_command {
-    uint64_t id; /* of the sender, for the reply */
+    uint32_t ticket; /* of who asks (redis/users.h) */
+    uint64_t id;     /* of the sender, for the reply */
     uint64_t
         client; /* the sender's client: its commands are done in the order in which they come */
     uint32_t group;

@@ -1,0 +1,54 @@
+# Rules for Prometheus, for one cluster.
+groups:
+  - name: synod
+    rules:
+      - alert: SynodNodeSilent
+        expr: max(synod_nodes_silent) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "A node is not heard; `synod status` names it."}
+      - alert: SynodGroupWithoutLeader
+        expr: min(synod_groups_without_leader) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "Some keys are not served: their group lacks a majority."}
+      - alert: SynodDiskFull
+        expr: synod_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has no room, and takes no writes."}
+      - alert: SynodDiskFillsUp
+        expr: predict_linear(synod_disk_free_bytes[6h], 86400) < 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "The disk of {{ $labels.instance }} will be full within a day."}
+      - alert: SynodDiskSlow
+        expr: rate(synod_log_write_seconds_total[5m]) / rate(synod_log_writes_total[5m]) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A write of the log takes more than 50 ms at {{ $labels.instance }}."}
+      - alert: SynodMemoryUsedUp
+        expr: increase(synod_refused_memory_total[5m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} refuses commands for want of memory."}
+      - alert: SynodClockWrong
+        expr: abs(synod_clock_wrong_seconds) > 2
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The clock of {{ $labels.instance }} is off."}
+      - alert: SynodCertificateEnds
+        expr: synod_certificate_end_timestamp_seconds - time() < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "Replace the certificate of {{ $labels.instance }}, and send SIGHUP."}
+      - alert: SynodAuditLost
+        expr: increase(synod_audit_lost_bytes_total[10m]) > 0 or synod_audit_enabled < max_over_time(synod_audit_enabled[1d])
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "The audit of {{ $labels.instance }} cannot be written, or was switched off."}
+      - alert: SynodPasswordsGuessed
+        expr: rate(redis_acl_access_denied_auth_total[5m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Wrong passwords keep coming to {{ $labels.instance }}; ACL LOG says from where."}

@@ -1,0 +1,35 @@
+/* The server's files and duties that concern who is let in (docs/SECURITY.md): secrets, users, the
+ * audit, certificates, its own rights. */
+#ifndef SYNOD_CLI_GUARD_H
+#define SYNOD_CLI_GUARD_H
+
+#include "cli/server.h"
+#include "node/node.h"
+
+#define GUARD_ADDRESS (OPTION_ADDRESS_MAX + 16)
+
+struct guard {
+    const struct server_options *options;
+    void (*log)(void *ctx, const char *line);
+    struct buf secret, other_secret, audit_lines;
+    char rescue[65];
+    char bind_client[GUARD_ADDRESS], bind_tls[GUARD_ADDRESS], bind_peer[GUARD_ADDRESS],
+        bind_http[GUARD_ADDRESS];
+    int audit_file;
+    bool audit_fails;
+    struct node_outside said;
+    int64_t warned_s;
+};
+
+/* Before anything is opened; `options` and `log` are set. EXIT_DONE, or EXIT_FAILED after a line.
+ */
+int guard_begin(struct guard *g);
+/* Once the data directory is the host's: fills in its part of the node's configuration, `ctx` too.
+ * False: `error` has a line. */
+bool guard_open(struct guard *g, struct host *h, struct node_config *config, char *error,
+                size_t error_size);
+/* At the end of each turn, before anything is sent. */
+void guard_turn(struct guard *g, struct node *n);
+void guard_reopen(struct guard *g, struct host *h); /* SIGHUP */
+
+#endif

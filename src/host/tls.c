@@ -1,0 +1,221 @@
+#include "host/tls.h"
+#include "base/assert.h"
+#include "base/mem.h"
+
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <pthread.h>
+
+#define RECORD_MAX (16u << 10)
+
+struct tls_context {
+    SSL_CTX *ctx;
+    int verify; /* of clients */
+    bool names;
+};
+
+/* The queue is the thread's: what stays in it would fail the next connection. */
+static const char *take_error(void)
+{
+    unsigned long e = ERR_get_error();
+    const char *why =
+        ERR_SYSTEM_ERROR(e) ? strerror(ERR_GET_REASON(e)) : ERR_reason_error_string(e);
+    ERR_clear_error();
+    return why ? why : "no reason is given";
+}
+
+/* ---- certificates ---- */
+
+static bool load_crl(SSL_CTX *ctx, const char *path)
+{
+    X509_STORE *store = SSL_CTX_get_cert_store(ctx);
+    return X509_load_crl_file(X509_STORE_add_lookup(store, X509_LOOKUP_file()), path,
+                              X509_FILETYPE_PEM) > 0 &&
+           X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK);
+}
+
+/* Returns the file that is of no use, or NULL. */
+static const char *load(SSL_CTX *ctx, const struct host_tls *o)
+{
+    SSL_CTX_set_default_passwd_cb_userdata(ctx, ""); /* nobody is there to be asked */
+    if (!SSL_CTX_use_certificate_chain_file(ctx, o->cert_file)) return o->cert_file;
+    if (!SSL_CTX_use_PrivateKey_file(ctx, o->key_file, SSL_FILETYPE_PEM) ||
+        !SSL_CTX_check_private_key(ctx))
+        return o->key_file;
+    if (o->ca_file && !SSL_CTX_load_verify_file(ctx, o->ca_file)) return o->ca_file;
+    return o->crl_file && !load_crl(ctx, o->crl_file) ? o->crl_file : NULL;
+}
+
+/* In so many words: one that says nothing of its use may be a client's. */
+static bool is_of_a_server(X509 *c)
+{
+    return X509_get_extension_flags(c) & EXFLAG_XKUSAGE &&
+           X509_get_extended_key_usage(c) & XKU_SSL_SERVER;
+}
+
+static const char *fault_of(X509 *own, const struct host_tls *o)
+{
+    if (X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
+        return "it has expired, or this machine's clock is ahead";
+    if (X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
+        return "it is not valid yet, or this machine's clock is behind";
+    return o->cluster && !is_of_a_server(own) ? "between nodes it needs extendedKeyUsage=serverAuth"
+                                              : NULL;
+}
+
+struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_t error_size)
+{
+    static const int verify[] = {[HOST_CERTS_NO] = SSL_VERIFY_NONE,
+                                 [HOST_CERTS_OPTIONAL] = SSL_VERIFY_PEER,
+                                 [HOST_CERTS_YES] =
+                                     SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT};
+    SSL_CTX *ctx = SSL_CTX_new(TLS_method());
+    const char *file = ctx ? load(ctx, o) : "OpenSSL";
+    const char *why = file ? take_error() : fault_of(SSL_CTX_get0_certificate(ctx), o);
+    if (why) {
+        snprintf(error, error_size, "TLS: cannot use %s: %s", file ? file : o->cert_file, why);
+        SSL_CTX_free(ctx);
+        return NULL;
+    }
+    /* Clients of Redis resume no sessions. */
+    SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
+                                 SSL_OP_CIPHER_SERVER_PREFERENCE);
+    SSL_CTX_set_num_tickets(ctx, 0);
+    SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION);
+    SSL_CTX_set_cipher_list(ctx, "ECDHE+AESGCM:ECDHE+CHACHA20");
+    SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    struct tls_context *x = mem_alloc(sizeof *x);
+    *x = (struct tls_context){ctx, verify[o->client_certs], o->certs_name_users};
+    return x;
+}
+
+void tls_context_free(struct tls_context *x)
+{
+    if (x) SSL_CTX_free(x->ctx);
+    mem_free(x);
+}
+
+int64_t tls_context_ends_s(const struct tls_context *x)
+{
+    struct tm end = {0};
+    (void)ASN1_TIME_to_tm(X509_get0_notAfter(SSL_CTX_get0_certificate(x->ctx)), &end);
+    return timegm(&end);
+}
+
+/* ---- OpenSSL's way to `in` and `out` ---- */
+
+static int bio_read(BIO *b, char *to, size_t size, size_t *done)
+{
+    struct bytes *in = &((struct tls *)BIO_get_data(b))->in;
+    *done = size < in->size ? size : in->size;
+    if (!*done) return 0;
+    memcpy(to, in->data, *done);
+    *in = bytes_of(in->data + *done, in->size - *done);
+    return 1;
+}
+
+static int bio_write(BIO *b, const char *from, size_t size, size_t *done)
+{
+    buf_append(&((struct tls *)BIO_get_data(b))->out, from, *done = size);
+    return 1;
+}
+
+static long bio_control(BIO *b, int what, long number, void *pointer)
+{
+    (void)b, (void)number, (void)pointer;
+    return what == BIO_CTRL_FLUSH;
+}
+
+static BIO_METHOD *method; /* constant, once it is made */
+
+static void method_make(void)
+{
+    method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "buffers");
+    ASSERT(method);
+    BIO_meth_set_read_ex(method, bio_read);
+    BIO_meth_set_write_ex(method, bio_write);
+    BIO_meth_set_ctrl(method, bio_control);
+}
+
+/* ---- a session ---- */
+
+void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, method_make);
+    BIO *b = BIO_new(method);
+    *t = (struct tls){SSL_new(x->ctx), .role = (uint8_t)role, .names = x->names};
+    ASSERT(b && t->ssl);
+    BIO_set_data(b, t);
+    BIO_set_init(b, 1);
+    BIO_set_retry_read(b); /* there is no other reason for it to fail */
+    SSL_set_bio(t->ssl, b, b);
+    SSL_set_verify(
+        t->ssl, role == TLS_SERVES ? x->verify : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+        NULL);
+    if (role == TLS_ADMITS) SSL_set_purpose(t->ssl, X509_PURPOSE_SSL_SERVER);
+    role == TLS_DIALS ? SSL_set_connect_state(t->ssl) : SSL_set_accept_state(t->ssl);
+}
+
+void tls_deinit(struct tls *t)
+{
+    SSL_free(t->ssl);
+    buf_deinit(&t->out);
+}
+
+static enum tls_result failure(struct tls *t, int result)
+{
+    int error = SSL_get_error(t->ssl, result);
+    long verdict = SSL_get_verify_result(t->ssl);
+    if (error == SSL_ERROR_WANT_READ) return TLS_WANTS;
+    t->why = take_error();
+    if (verdict != X509_V_OK) t->why = X509_verify_cert_error_string(verdict);
+    return error == SSL_ERROR_ZERO_RETURN ? TLS_ENDED : TLS_FAILED;
+}
+
+/* One common name, whole and without a zero byte; else none. */
+static void take_name(struct tls *t, const X509_NAME *subject)
+{
+    int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0) return;
+    (void)X509_NAME_get_text_by_NID(subject, NID_commonName, t->name, sizeof t->name);
+    if ((int)strlen(t->name) != X509_NAME_get_text_by_NID(subject, NID_commonName, NULL, 0))
+        t->name[0] = 0;
+}
+
+enum tls_result tls_handshake(struct tls *t)
+{
+    int result = SSL_do_handshake(t->ssl);
+    if (result != 1) return failure(t, result);
+    X509 *other = SSL_get0_peer_certificate(t->ssl);
+    if (t->role != TLS_SERVES && !(other && is_of_a_server(other)))
+        return t->why = "its certificate is no node's: it lacks extendedKeyUsage=serverAuth",
+               TLS_FAILED;
+    if (other && t->names) take_name(t, X509_get_subject_name(other));
+    return TLS_DONE;
+}
+
+/* OpenSSL does not read ahead, so nothing is left with it but a part of a record. */
+enum tls_result tls_read(struct tls *t, struct buf *plain)
+{
+    while (t->in.size) {
+        int size = SSL_read(t->ssl, buf_reserve(plain, RECORD_MAX), RECORD_MAX);
+        if (size <= 0) return failure(t, size);
+        plain->size += (size_t)size;
+    }
+    return TLS_WANTS;
+}
+
+bool tls_write(struct tls *t, struct bytes plain)
+{
+    int size = SSL_write(t->ssl, plain.data, (int)plain.size);
+    return size > 0 || (failure(t, size), false);
+}
+
+void tls_end(struct tls *t)
+{
+    if (!(SSL_get_shutdown(t->ssl) & SSL_SENT_SHUTDOWN) && SSL_shutdown(t->ssl) < 0)
+        ERR_clear_error();
+}

@@ -1,0 +1,77 @@
+/* A user and its rights, in the rules of Redis 7's ACL; databases as Valkey has them
+ * (docs/SECURITY.md). Passwords are never seen here, only their SHA-256. user.c reads and writes
+ * rules, rights.c judges by them. */
+#ifndef SYNOD_REDIS_USER_H
+#define SYNOD_REDIS_USER_H
+
+#include "redis/needs.h"
+
+#define USER_NAME_MAX 128
+#define USER_HASH     64          /* hex digits */
+#define USER_TEXT_MAX (32u << 10) /* of one's rules */
+#define USER_COMMANDS 1024        /* rows of the command table, at most */
+
+/* A command is allowed if one selector allows all that it needs. */
+struct selector {
+    uint64_t commands[USER_COMMANDS / 64]; /* by command_index */
+    bool from_all;                         /* they came about from all, or from none, */
+    struct buf rules;                      /* ... by these: blobs */
+    struct buf keys, channels;             /* enum need:1 · pattern blob, one after another */
+    uint8_t of_all;                        /* enum need: what is met for every key */
+    bool all_channels;
+    uint64_t databases;
+};
+
+struct user {
+    struct users *among;
+    uint32_t id; /* no other ever had it; never 0 */
+    char name[USER_NAME_MAX + 1];
+    bool on, nopass;
+    bool almighty;                 /* nothing need be asked */
+    uint8_t audit;                 /* enum need: the commands on keys that are recorded */
+    uint32_t clients_max, ops_max; /* at each node; a second. 0: any */
+    struct buf hashes;
+    struct selector *selector; /* the first is its own, the others stood in parentheses */
+    uint32_t selectors;
+
+    uint32_t clients;    /* the node's: connections now, */
+    uint64_t paid_until; /* ... and when the commands so far are within ops_max */
+};
+
+/* It is off, and may do nothing. */
+void user_init(struct user *u, struct users *among, uint32_t id, struct bytes name);
+void user_deinit(struct user *u);
+/* Applies rules, separated by spaces. False: `why` has a line, and the user is of no use. */
+bool user_apply(struct user *u, struct bytes rules, struct buf *why);
+/* Appends rules that make a new user the same. */
+void user_describe(const struct user *u, struct buf *out);
+void user_reply(const struct user *u, struct reply *out); /* ACL GETUSER */
+/* Takes the next word off the front; false: there is none. */
+bool user_next_word(struct bytes *text, struct bytes *word);
+
+enum denial_kind {
+    DENIED_NOTHING,
+    DENIED_COMMAND,
+    DENIED_DATABASE,
+    DENIED_KEY,
+    DENIED_CHANNEL,
+    DENIED_AUTH
+};
+
+struct denial {
+    enum denial_kind kind;
+    const struct command *command;
+    struct bytes name; /* of a key or channel: one of the arguments, or "*" */
+};
+
+/* Of a command whose arity fits, asked in database `db`. */
+struct denial user_judge(const struct user *u, const struct command *c, const struct cmd_args *a,
+                         uint8_t db);
+/* For keys that a command comes upon. u NULL: anybody. Any thread. */
+bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
+bool user_same_rights(const struct user *a, const struct user *b);
+bool user_may_listen(const struct user *u, struct bytes name, bool pattern);
+/* Appends "User u has no permissions to ...". */
+void denial_explain(const struct user *u, const struct denial *d, struct buf *out);
+
+#endif

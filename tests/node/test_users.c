@@ -1,0 +1,191 @@
+/* Users and their rights, on a cluster. tests/real/users.py tries every command. */
+#include "cluster.h"
+
+#define OK "+OK\r\n"
+
+static void begins(struct client *k, const char *line, const char *with)
+{
+    struct buf storage = {0};
+    client_say(k, "%s", line);
+    struct bytes got = client_reply(k, &storage);
+    if (!bytes_begins(got, with)) fail_msg("%s: %.*s", line, (int)got.size, got.data);
+    buf_deinit(&storage);
+}
+
+static struct client *ann(struct cluster *c, uint32_t node)
+{
+    struct client *k = client_open(c, node);
+    client_says(k, "AUTH ann pw", OK);
+    return k;
+}
+
+static struct client *with_ann(struct cluster *c, const char *rules)
+{
+    cluster_init(c, 3, 4, 3);
+    struct client *admin = client_open(c, 0);
+    client_say(admin, "MSET a 1 b 2\r\nACL SETUSER ann on >pw %s", rules);
+    client_expect(admin, OK OK);
+    return admin;
+}
+
+TEST(rights_go_with_a_command_to_wherever_it_is_evaluated)
+{
+    struct cluster c;
+    (void)with_ann(&c, "~a* +@all");
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *k = ann(&c, node);
+        begins(k, "EVAL \"return redis.call('get','b')\" 1 a", "-NOPERM");
+        begins(k, "EVAL \"return redis.call('get','b')\" 3 a a1 a2", "-NOPERM");
+        client_says(k, "KEYS *\r\nDBSIZE\r\nRANDOMKEY", "*1\r\n$1\r\na\r\n:1\r\n$1\r\na\r\n");
+        client_says(k, "RPUSH al b\r\nSORT al BY no GET *\r\nDEL al", ":1\r\n*1\r\n$-1\r\n:1\r\n");
+        begins(k, "SCRIPT LOAD \"return 1\"", "$40");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_change_reaches_open_connections_at_all_nodes)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~* &* +@all"), *nameless = client_open(&c, 1);
+    struct client *queued = ann(&c, 1), *waits = ann(&c, 2), *listens = ann(&c, 2),
+                  *stays = ann(&c, 1), *looks = ann(&c, 0);
+    client_says(queued, "MULTI\r\nSET b 3", OK QUEUED);
+    client_say(waits, "BLPOP q 0");
+    begins(listens, "SUBSCRIBE c", "*3"), begins(stays, "SUBSCRIBE d", "*3"),
+        begins(looks, "MONITOR", OK);
+    client_says(admin, "ACL SETUSER ann resetkeys ~a resetchannels &d\r\nPUBLISH c x", OK);
+    begins(queued, "EXEC", "-NOPERM");
+    cluster_run(&c, 50);
+    assert_true(stays->conn && !waits->conn && !listens->conn && !listens->got.size &&
+                !looks->conn);
+    client_says(client_open(&c, 2),
+                "ACL DELUSER ann\r\nACL SETUSER ann on nopass ~* &* +@all\r\nCONFIG SET "
+                "requirepass x\r\nGET b",
+                ":1\r\n" OK OK "$1\r\n2\r\n");
+    begins(nameless, "GET a", "-NOAUTH");
+    cluster_run(&c, 50);
+    assert_false(queued->conn || stays->conn);
+    cluster_deinit(&c);
+}
+
+TEST(nothing_that_was_begun_outlives_the_right_to_it)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~* +@all"), *holds = client_open(&c, 1);
+    struct client *waits = ann(&c, 1), *open = ann(&c, 2), *queued = ann(&c, 0);
+    client_says(holds, "BEGIN\r\nRPUSH q x", OK ":1\r\n");
+    client_say(waits, "BLPOP q 0");
+    client_says(open, "BEGIN\r\nSET a 5", OK OK),
+        client_says(queued, "MULTI\r\nEVAL return 0", OK QUEUED);
+    begins(admin, "ACL SETUSER ann >another", OK), begins(open, "GET a", "$1\r\n5");
+    begins(admin, "ACL SETUSER ann resetkeys -@scripting", OK), begins(queued, "EXEC", "-NOPERM");
+    client_says(holds, "COMMIT\r\nGET a\r\nLLEN q", OK "$1\r\n1\r\n:1\r\n");
+    assert_false(waits->conn || open->conn);
+    cluster_deinit(&c);
+}
+
+TEST(tokens_channels_and_values_of_others_stay_theirs)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~a* %W~z &a +@all (%R~* +exists)"), *k = ann(&c, 1);
+    client_says(admin, "BEGIN\r\nSET a 2\r\nIDEMPOTENT t COMMIT\r\nSUBSCRIBE c", OK OK OK "*3");
+    client_says(k, "BEGIN\r\nSET a 3", OK OK), begins(k, "IDEMPOTENT t COMMIT", "-ERR");
+    begins(k, "PUBSUB CHANNELS", "*0"), begins(k, "ZADD z 1 m", ":1"),
+        begins(k, "ZADD z INCR 0 m", "-NOPERM");
+    client_says(k, "RPUSH al b\r\nSORT al BY no GET *", ":1\r\n*1\r\n$-1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(strangers_get_little_memory_and_give_way)
+{
+    struct cluster c;
+    struct buf many = {0};
+    begins(with_ann(&c, ""), "CONFIG SET maxclients 3 requirepass x", OK);
+    struct client *idle = client_open(&c, 0);
+    begins(idle, "PING", "-NOAUTH");
+    struct client *loud = client_open(&c, 0);
+    begins(loud, "PING", "-NOAUTH");
+    (void)ann(&c, 0);
+    for (int i = 0; i < 2000; i++) buf_append(&many, "PING\r\n", 6);
+    client_send(loud, buf_bytes(&many));
+    cluster_run(&c, 100);
+    assert_false(idle->conn || loud->conn || loud->got.size > 20000);
+    buf_deinit(&many);
+    cluster_deinit(&c);
+}
+
+TEST(users_outlive_restarts_and_flushes_and_reach_who_was_away_or_joins)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~* +@all");
+    cluster_kill(&c, 2);
+    cluster_settle(&c);
+    client_says(admin, "ACL SETUSER ann -get\r\nFLUSHALL", OK OK);
+    cluster_kill(&c, 0), cluster_kill(&c, 1);
+    for (uint32_t node = 0; node < 3; node++) cluster_start(&c, node);
+    cluster_join(&c, 3, 0);
+    cluster_run(&c, 10000);
+    for (uint32_t node = 0; node < 4; node++) begins(ann(&c, node), "GET a", "-NOPERM");
+    cluster_deinit(&c);
+}
+
+TEST(selectors_and_databases_do_not_add_up)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~a db=0 +@all (%R~b db=1 +@all)"), *k = ann(&c, 1);
+    const char *refused[] = {"GET b", "MOVE a 1", "COPY a a DB 1", "FLUSHDB",
+                             "EVAL \"redis.call('select',1) return redis.call('get','a')\" 0"};
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) begins(k, refused[i], "-NOPERM");
+    client_says(k, "MULTI\r\nSELECT 1\r\nGET b", OK QUEUED QUEUED);
+    begins(k, "GET a", "-NOPERM"), begins(k, "DISCARD", OK), begins(k, "GET a", "$1");
+    begins(k, "SELECT 2", "-NOPERM");
+    cluster_run(&c, 10);
+    assert_null(k->conn);
+    begins(admin, "ACL SETUSER ann ~b +nosuch", "-ERR"),
+        begins(admin, "ACL SETUSER ann \"~x ~b\"", "-ERR");
+    begins(admin, "ACL DRYRUN ann GET b", "$"), begins(admin, "ACL DELUSER default", "-ERR");
+    cluster_deinit(&c);
+}
+
+TEST(who_may_write_keys_may_not_run_the_cluster_or_scripts)
+{
+    struct cluster c;
+    (void)with_ann(&c, "~* +@write +@read");
+    struct client *k = ann(&c, 1);
+    begins(k, "SYNOD SET replicas 1", "-NOPERM"), begins(k, "EVAL return 0", "-NOPERM"),
+        begins(k, "INCR a", ":2");
+    cluster_deinit(&c);
+}
+
+TEST(notifications_tell_only_of_keys_that_may_be_read)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "%R~a %W~b &* +@all"), *k = ann(&c, 1);
+    begins(k, "PSUBSCRIBE *", "*3");
+    client_says(admin, "CONFIG SET notify-keyspace-events KEA\r\nDEL b\r\nDEL a",
+                OK ":1\r\n:1\r\n");
+    cluster_run(&c, 50);
+    assert_true(bytes_glob(BYTES("*:a\r*:del\r*"), buf_bytes(&k->got), false));
+    assert_null(memchr(k->got.data, 'b', k->got.size));
+    cluster_deinit(&c);
+}
+
+TEST(limits_and_wrong_passwords_slow_their_user_alone)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "+@all maxclients=1 maxops=100"), *k = ann(&c, 0),
+                  *other = client_open(&c, 0);
+    begins(other, "AUTH ann pw", "-ERR max number");
+    for (int i = 0; i < 200; i++) client_say(k, "PING"), client_say(admin, "PING");
+    cluster_run(&c, 1000);
+    assert_in_range(k->got.size / 7, 100, 115);
+    assert_int_equal(admin->got.size / 7, 200);
+    other = client_open(&c, 1);
+    for (int i = 0; i < 21; i++) begins(other, "AUTH ann guess", "-WRONGPASS");
+    begins(other, "AUTH ann pw", "-ERR too many"), begins(other, "AUTH default x", OK);
+    cluster_run(&c, 200);
+    begins(other, "AUTH ann pw", OK);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN

@@ -1,0 +1,201 @@
+#!/usr/bin/env python3
+"""TLS for clients and between nodes, on good days and bad.  tls.py SYNOD [--node-modules DIR]"""
+import os
+import pathlib
+import signal
+import socket
+import ssl
+import sys
+import threading
+import time
+
+import redis
+
+sys.dont_write_bytecode = True  # the source tree stays as it is
+from harness import Conn, encode, expect, free_ports, main, refused, run, scenario, until
+from programs import npm_folder, tool
+
+KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
+SHIFT = 1000  # from the plain port to that for TLS
+
+
+class Authority:
+    def __init__(self, env, name="ours"):
+        tool("openssl")
+        self.dir = pathlib.Path(env.dir, name)
+        self.dir.mkdir()
+        (self.dir / "index").touch()
+        (self.dir / "conf").write_text("[ca]\ndefault_ca=c\n[c]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\nserial=serial\ncertificate=ca.crt\n"
+                                       "private_key=ca.key\ndefault_md=sha256\npolicy=p\ncopy_extensions=copy\nunique_subject=no\n[p]\ncommonName=supplied\n")
+        self.openssl(f"req -x509 {KEY} -subj /CN={name} -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign,cRLSign")
+
+    def openssl(self, words):
+        run(["openssl", *words.split()], cwd=self.dir, check=True)
+
+    def issue(self, name, use="clientAuth", when="-days 20"):
+        use = f"-addext extendedKeyUsage={use}" if use else ""
+        self.openssl(f"req -new {KEY} -subj /CN={name} -keyout {name}.key -out csr {use} -addext subjectAltName=IP:127.0.0.1")
+        self.openssl(f"ca -config conf -batch -notext -in csr -out {name}.crt {when}")
+        return f"{self.dir}/{name}.crt", f"{self.dir}/{name}.key"
+
+    def words(self, name="node", **how):
+        cert, key = self.issue(name, "serverAuth", **how)
+        return ["--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", f"{self.dir}/ca.crt"]
+
+    def conn(self, n, own=None, shift=SHIFT, version=ssl.TLSVersion.TLSv1_3):
+        context = ssl.create_default_context(cafile=self.dir / "ca.crt")
+        context.maximum_version = version
+        if own:
+            context.load_cert_chain(*own)
+        return Conn((n.host, n.port + shift), tls=context)
+
+
+def secured(env, ca, *more, **words):
+    c, files = env.cluster(**words), ca.words()
+    for n in c.nodes:
+        n.extra = [*files, "--tls-cluster", "yes", "--tls-port", str(n.port + SHIFT), *more]
+    return c.up()
+
+
+def is_turned_away(n, connect, why):
+    def told():
+        try:
+            expect(False, "it was served:", connect().do("PING"))
+        except OSError:
+            return why in n.said()
+        return False
+    until(10, f"the log says '{why}'", told, pause=0.3)
+
+
+@scenario(limit=120)
+def small_and_large_go_through_both_versions_and_between_nodes(env):
+    ca = Authority(env)
+    c = secured(env, ca)
+    silent, value = Conn((c.nodes[0].host, c.nodes[0].port + SHIFT), timeout=30), os.urandom(3 << 20)
+    for n, version in zip(c.nodes, (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)):
+        k = ca.conn(n, version=version)
+        expect(k.pipeline([("INCR", n.id)] * 5000) == list(range(1, 5001)) and k.do("SET", "v", value) == b"OK")
+        expect({row[2][1] - SHIFT for row in k.do("CLUSTER", "SLOTS")} <= {m.port for m in c.nodes})
+        k.raw(encode(("GET", "v")) * 8 + encode(["QUIT"]))
+        time.sleep(0.3)
+        expect([k.reply() for _ in range(9)] == [value] * 8 + [b"OK"] and k.rest() == b"")
+    c.nodes[2].kill()
+    c.nodes[2].start()
+    expect(c.wait_ready().ask("GET", "v", node=c.nodes[2]) == value and silent.rest() == b"")
+
+
+@scenario()
+def who_breaks_off_or_speaks_no_tls_harms_nobody(env):
+    ca = Authority(env)
+    n = secured(env, ca, nodes=1).nodes[0]
+    k, hello = ca.conn(n), ssl.MemoryBIO()
+    try:
+        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello).do_handshake()
+    except ssl.SSLWantReadError:
+        hello = hello.read()
+    for size in [*range(0, len(hello), 20), *[len(hello)] * 30]:
+        with Conn((n.host, n.port + SHIFT)) as hasty, ca.conn(n) as changed:
+            hasty.raw(hello[:size])
+            os.write(changed.sock.fileno(), b"SET injected 1\r\n")
+        expect(k.do("EXISTS", "injected") == 0)
+    is_turned_away(n, lambda: Conn((n.host, n.port + SHIFT)), "wrong version number")
+    until(10, "all are gone", lambda: b"connected_clients:1\r" in k.do("INFO", "clients"))
+
+
+@scenario(backends=("epoll",))
+def a_certificate_names_its_user_and_bad_ones_are_told_apart(env):
+    ca = Authority(env)
+    ann, revoked = ca.issue("ann"), ca.issue("revoked")
+    ca.openssl("ca -config conf -revoke revoked.crt")
+    ca.openssl("ca -config conf -gencrl -crldays 9 -out crl")
+    n = secured(env, ca, "--tls-auth-clients", "yes", "--tls-auth-clients-user", "CN", "--tls-crl-file", f"{ca.dir}/crl", nodes=1).nodes[0]
+    n.do("ACL", "SETUSER", "ann", "on", "+acl")
+    expect(ca.conn(n, ann).do("ACL", "WHOAMI") == b"ann")
+    past, future = "-startdate 200101000000Z -enddate 210101000000Z", "-startdate 480101000000Z -enddate 490101000000Z"
+    for own, shift, why in ((None, SHIFT, "did not return a certificate"), (revoked, SHIFT, "revoked"), (ca.issue("old", when=past), SHIFT, "has expired"),
+                            (Authority(env, "theirs").issue("ann"), SHIFT, "issuer"), (ann, 10000, "purpose"), (ca.issue("any", None), 10000, "no node's")):
+        is_turned_away(n, lambda own=own, shift=shift: ca.conn(n, own, shift), why)
+    for when in (past, future):
+        refused([env.synod, "server", "--data", env.dir + "/other", "--tls-only", "yes", *ca.words("other", when=when)], "other.crt", "clock")
+
+
+@scenario(backends=("epoll",))
+def certificates_are_changed_while_it_serves(env):
+    ca = Authority(env)
+    n = secured(env, ca, nodes=1).nodes[0]
+    k, status = ca.conn(n), [env.synod, "status", "--at", f"{n.host}:{n.port}"]
+    expect("ends in" in n.said() and "ends in" in run(status).stdout)
+    os.truncate(ca.dir / "node.crt", 200)
+    n.signal(signal.SIGHUP)
+    until(10, "half a file is refused", lambda: "stay as they were" in n.said())
+    expect(ca.conn(n).sock.getpeercert() == k.sock.getpeercert())
+    ca.words(when="-days 300")
+    n.signal(signal.SIGHUP)
+    until(10, "it has the new one", lambda: ca.conn(n).sock.getpeercert() != k.sock.getpeercert())
+    expect(k.do("PING") == b"PONG" and "ends in" not in run(status).stdout)
+
+
+def tap(door, port, heard):
+    def pour(source, sink):
+        try:
+            while data := source.recv(1 << 16):
+                heard.extend(data)
+                sink.sendall(data)
+        except OSError:
+            pass  # the cluster has ended
+    while True:
+        ends = door.accept()[0], socket.create_connection(("127.0.0.1", port))
+        for way in (ends, ends[::-1]):
+            threading.Thread(target=pour, args=way, daemon=True).start()
+
+
+@scenario(backends=("epoll",))
+def somebody_between_nodes_reads_nothing(env):
+    for words in ([], [*Authority(env).words(), "--tls-cluster", "yes"]):
+        c, heard = env.cluster(nodes=1, groups=1, spares=1), bytearray()
+        c.guard = words
+        other = c.up().newcomer()
+        threading.Thread(target=tap, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, heard), daemon=True).start()
+        c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
+        expect(c.ask("SET", "k", "planted" * 9000, node=c.nodes[0]) == b"OK" and c.ask("GET", "k", node=other))
+        until(30, "its replica has it", lambda heard=heard: len(heard) > 63000)
+        expect((b"planted" in heard) == (not words))
+        c.down()
+
+
+@scenario(limit=120, backends=("epoll",))
+def the_secret_is_changed_node_by_node(env):
+    c = env.cluster()
+    old, new = c.secret_file("old"), c.secret_file("new")
+    c.guard = ["--secret-file", old, "--other-secret-file", new]
+    c.up()
+    for c.guard in (["--secret-file", new, "--other-secret-file", old], ["--secret-file", new]):
+        for n in c.nodes:
+            n.kill()
+            n.start()
+            c.wait_ready()
+
+
+@scenario(limit=270, backends=("epoll",))
+def a_secure_cluster_is_one_command_away_and_takes_rediss_addresses(env):
+    where, port, home = npm_folder(env), free_ports(3), pathlib.Path(env.dir, "local")
+    env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
+    run([env.synod, "cluster", "up", "--secure", "--dir", home, "--port", str(port)], check=True)
+    ca, app, admin = str(home / "secure/ca.crt"), *((home / "secure" / name).read_text().strip() for name in ("app", "admin"))
+    url = f"rediss://app:{app}@127.0.0.1:{port}"
+    own = {**os.environ, "NODE_EXTRA_CA_CERTS": ca, "SSL_CERT_FILE": ca, "SYNOD_CACERT": ca, "SYNOD_USER": "admin", "SYNOD_PASSWORD": admin}
+    for command in (["redis-cli", "--cacert", ca, "-u", url, "incr", "n"],
+                    ["node", "-e", f"new (require('ioredis-5'))('{url}').incr('n').then(() => process.exit())"],
+                    ["node", "-e", f"require('redis-5').createClient({{url: '{url}'}}).connect().then(c => c.incr('n')).then(() => process.exit())"],
+                    ["ruby", "-rredis", "-e", f"Redis.new(url: '{url}').incr('n')"],
+                    [env.synod, "export", home / "all.rdb", "--at", f"127.0.0.1:{port}"]):
+        run(command, cwd=where, env=own, check=True)
+    expect(redis.RedisCluster.from_url(url, ssl_ca_certs=ca).incr("n") == 5)
+    expect("NOAUTH" in run(["redis-cli", "--tls", "--cacert", ca, "-p", str(port), "get", "n"]).stdout)
+    web = Conn(("127.0.0.1", port + 1000), tls=ssl.create_default_context(cafile=ca))
+    web.raw(b"GET /metrics HTTP/1.1\r\n\r\n")
+    expect(web.rest().startswith(b"HTTP/1.1 401"))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

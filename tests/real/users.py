@@ -1,0 +1,194 @@
+#!/usr/bin/env python3
+"""Users, their file, the audit, and the HTTP port.  users.py SYNOD"""
+import base64
+import json
+import pathlib
+import random
+import re
+import shutil
+import sys
+import urllib.error
+import urllib.request
+
+sys.dont_write_bytecode = True  # the source tree stays as it is
+from harness import Conn, expect, main, refused, run, scenario, until
+
+DEPLOY = pathlib.Path(__file__).parent / "../../deploy"
+MAKERS = {"string": "SET K V", "hash": "HSET K 1 V", "list": "RPUSH K V 1", "set": "SADD K V 1", "sorted-set": "ZADD K 1 V", "geo": "GEOADD K 1 1 V 1 1 1",
+          "stream": "XADD K 1-1 1 V", "hyperloglog": "PFADD K V"}
+CALL = "return redis.call(unpack(ARGV))"
+CONTEXTS = [lambda c: [c], lambda c: [["MULTI"], c, ["EXEC"]], lambda c: [["BEGIN"], c, ["COMMIT"]], lambda c: [["EVAL", CALL, 0, *c]],
+            lambda c: [["FCALL", "call", 0, *c]], lambda c: [["IDEMPOTENT", random.random(), *c]], lambda c: [["TRACE", *c]]]
+
+
+def fields(pairs):
+    return {k.decode(): v for k, v in zip(pairs[::2], pairs[1::2])}
+
+
+def words_of(arguments, rng, key):
+    """Random words of the form that COMMAND DOCS gives."""
+    for a in map(fields, arguments):
+        if b"optional" in a.get("flags", []) and rng.random() < 0.7:
+            continue
+        if "token" in a:
+            yield a["token"]
+        if "arguments" in a:
+            yield from words_of([rng.choice(a["arguments"])] if a["type"] == b"oneof" else a["arguments"], rng, key)
+        elif a["type"] == b"key":
+            yield key()
+        elif a["type"] != b"pure-token":
+            yield {b"timeout": 0.001, b"pattern": "*", b"cursor": 0, b"start": 0, b"min": 0, b"index": 0}.get(a["name"], 1)
+
+
+def commands_of(docs):
+    for name, doc in fields(docs).items():
+        doc = fields(doc)
+        if "subcommands" in doc:
+            yield from commands_of(doc["subcommands"])
+        elif doc["group"] not in (b"connection", b"transactions", b"pubsub") and not name.startswith(("wait", "readonly")):
+            yield name, doc["group"].decode(), doc.get("arguments", [])
+
+
+@scenario(limit=300, backends=("epoll",))
+def no_command_of_the_table_goes_beyond_its_users_keys(env):
+    """r: may be read, w: written, b: both, x: neither. The values of w: and x: must never be seen, nor get into b:; r: and x: must not change."""
+    c = env.cluster(groups=4).up()
+    admin, k = c.nodes[0].conn(), c.nodes[1].conn()
+    admin.do("ACL", "SETUSER", "ann", "on", ">pw", "%R~r:*", "%W~w:*", "~b:*", "+@all", "-@admin", "-function")
+    admin.do("FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('call', function(_, ARGV) {CALL} end)")
+    expect(k.do("AUTH", "ann", "pw") == admin.do("SET", "x:SECRET", 1) == b"OK")
+    tried = allowed = 0
+    for name, group, arguments in commands_of(admin.do("COMMAND", "DOCS")):
+        kind = group if group in MAKERS else "list" if name.startswith("sort") else "string"
+        keys = [f"{p}:{kind}" for p in "rxwb"]
+        fill = [[{"K": key, "V": "SECRET" if key[0] in "wx" else "open"}.get(w, w) for w in MAKERS[kind].split()] for key in keys]
+        dumps = [("DUMP", key) for key in keys]
+        before = admin.pipeline([("DEL", *keys), *fill, *dumps])[-4:]
+        for context in CONTEXTS * env.seconds(1, 10):
+            command = [*name.split("|"), *words_of(arguments, env.rng, lambda keys=keys: env.rng.choice(keys))]
+            replies = repr(k.pipeline(context(command)))
+            after = admin.pipeline(dumps)
+            expect("SECRET" not in replies + repr(after[3]) and after[:2] == before[:2], context(command), replies)
+            tried, allowed = tried + 1, allowed + ("Err" not in replies and "NOPERM" not in replies)
+            if after != before:
+                before = admin.pipeline([("DEL", *keys), *fill, *dumps])[-4:]
+    expect(k.do("DBSIZE") == 2 * len(MAKERS) and k.do("JOB", "RUN", "COUNT").startswith("NOPERM") and allowed > tried // 6, allowed, tried)
+    print(f"# {tried} tried, {allowed} allowed")
+
+
+def guarded(env):
+    users, audit = pathlib.Path(env.dir, "users"), pathlib.Path(env.dir, "audit")
+    users.write_text("# all\nuser default off\nuser admin on >sesame1 ~* &* +@all\n\nuser app on >sesame2 audit=writes ~a* +@string\n", "ascii")
+    c = env.cluster(nodes=1)
+    n = c.nodes[0]
+    n.extra = ["--aclfile", str(users), "--audit-log", str(audit), "--http", f"127.0.0.1:{n.port + 1000}"]
+    n.start()
+    until(20, "it serves", lambda: get(n, "readyz")[0] == 200)
+    return n, users, audit
+
+
+def entered(n, *who):
+    k = n.conn()
+    expect(k.do("AUTH", *who) == b"OK", who)
+    return k
+
+
+def get(n, path, who=None):
+    request = urllib.request.Request(f"http://127.0.0.1:{n.port + 1000}/{path}", headers={"Authorization": b"Basic " + base64.b64encode(who)} if who else {})
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=15) as answer:
+            return answer.status, answer.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, ""
+
+
+@scenario(backends=("epoll",))
+def a_file_with_a_wrong_line_changes_nothing_and_who_is_locked_out_comes_back(env):
+    n, users, _ = guarded(env)
+    k = entered(n, "admin", "sesame1")
+    before = k.do("ACL", "LIST")
+    users.write_text("user new on\n\nuser app +nosuch\n", "ascii")
+    expect("line 3" in k.do("ACL", "LOAD") and k.do("ACL", "LIST") == before)
+    refused([env.synod, "server", "--data", env.dir + "/other", "--aclfile", str(users)], "line 3", "+nosuch")
+    expect(k.pipeline([("ACL", "SAVE"), ("ACL", "DELUSER", "app"), ("ACL", "LOAD"), ("ACL", "LIST")]) == [b"OK", 1, b"OK", before])
+    expect(k.do("ACL", "DELUSER", "admin") == 1 and k.rest() == b"")
+    n.kill()
+    n.start()
+    until(20, "it serves", lambda: get(n, "readyz")[0] == 200)
+    expect(n.do("AUTH", "admin", "sesame1").startswith("WRONGPASS") and n.do("AUTH", "synod-rescue", "").startswith("WRONGPASS"))
+    rescue = pathlib.Path(n.dir, "rescue")
+    expect(rescue.stat().st_mode & 0o077 == 0 and entered(n, "synod-rescue", rescue.read_bytes()).do("ACL", "LOAD") == b"OK")
+    entered(n, "admin", "sesame1")
+
+
+@scenario(backends=("epoll",))
+def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
+    n, _, audit = guarded(env)
+    k, monitor = entered(n, "admin", "sesame1"), entered(n, "admin", "sesame1")
+    monitor.do("MONITOR")
+    k.pipeline([("CONFIG", "SET", "slowlog-log-slower-than", 0, "requirepass", "sesame3"), ("ACL", "SETUSER", "bob", ">sesame4", "+get"),
+                ("ACL", "SETUSER", ">sesame6"), ("ACL", "SETUSER", "bob", "nosesame"), ("ACL", "DRYRUN", "bob", "AUTH", "sesame7"),
+                ("AUTH", "sesame5", "sesame5"), ("HELLO", 2, "AUTH", "admin", "sesame1")])
+    entered(n, "app", "sesame2").pipeline([("SET", b'a"\n\xff', "value"), ("GET", "a"), ("GET", "b")])
+    k.do("ECHO", "end")
+    seen = [monitor.reply()]
+    while b'"end"' not in seen[-1]:
+        seen.append(monitor.reply())
+    expect(any(line.endswith(b'"GET" "a"') for line in seen), seen)
+    lines = [(line["event"], line.get("user"), line["what"]) for line in map(json.loads, audit.read_text("ascii").splitlines())]
+    for line in (("start", None, []), ("connect", "", []), ("auth", "app", []), ("admin", "admin", ["ACL", "SETUSER", "bob", "(redacted)", "+get"]),
+                 ("write", "app", ["SET", 'a"\n\xff']), ("denied", "app", ["app", "key", "b"])):
+        expect(line in lines, line, lines)
+    expect(fields(k.do("ACL", "LOG")[0])["object"] == b"b" and not any(event == "read" for event, _, _ in lines))
+    expect("sesame" not in repr([seen, lines, n.said(), k.pipeline([("SLOWLOG", "GET", -1), ("ACL", "LOG"), ("ACL", "LIST"), ("CONFIG", "GET", "*")])]))
+    expect(run(["grep", "-r", "sesame", n.dir]).returncode == 1)
+    n.kill()
+    n.extra[3] = "/dev/full"
+    n.start()
+    until(20, "a lost audit is told", lambda: re.search(r"\nsynod_audit_lost_bytes_total [1-9]", get(n, "metrics", b"admin:sesame1")[1]))
+
+
+@scenario()
+def metrics_are_for_who_may_ask_info_and_have_all_that_is_deployed(env):
+    n, _, _ = guarded(env)
+    silent = [Conn(("127.0.0.1", n.port + 1000)) for _ in range(100)]
+    expect(entered(n, "app", "sesame2").do("SET", "a", 1) == b"OK" and silent[0].rest() == b"")
+    expect([get(n, "metrics", who)[0] for who in (None, b"admin:", b"admin", b"app:sesame2")] == [401, 401, 401, 403])
+    expect(get(n, "healthz")[0] == 200 and get(n, "")[0] == 404)
+    text = get(n, "metrics", b"admin:sesame1")[1]
+    values = {name: float(value) for name, value in (line.split() for line in text.splitlines() if line[0] != "#")}
+    expect(values['redis_commands_total{cmd="set"}'] == values['redis_db_keys{db="db0"}'] == 1 and values["synod_nodes_silent"] == 0, text)
+    used = set(re.findall(r"\b(?:redis|synod)_\w+", (DEPLOY / "alerts.yml").read_text() + (DEPLOY / "grafana.json").read_text()))
+    lacking = used - {name.split("{")[0] for name in values}
+    expect(lacking == {"synod_certificate_end_timestamp_seconds"}, lacking)
+    if shutil.which("promtool"):
+        run(["promtool", "check", "metrics"], input=text, check=True)
+        run(["promtool", "check", "rules", DEPLOY / "alerts.yml"], check=True)
+
+
+@scenario(backends=("epoll",))
+def a_node_without_its_majority_lives_and_is_not_ready(env):
+    c = env.cluster()
+    n = c.nodes[0]
+    n.extra = ["--http", f"127.0.0.1:{n.port + 1000}"]
+    expect(get(c.up().nodes[0], "readyz")[0] == 200)
+    for other in c.nodes[1:]:
+        other.kill()
+    until(20, "it is not ready", lambda: get(n, "readyz")[0] == 503 and "\nsynod_nodes_silent 2" in get(n, "metrics")[1])
+    expect(get(n, "healthz")[0] == 200)
+
+
+@scenario()
+def connections_that_linger_leave_descriptors_for_files(env):
+    c = env.cluster(nodes=1)
+    n = c.nodes[0]
+    n.prefix = ["prlimit", "--nofile=256"]
+    lingering = [c.up().nodes[0].conn()]
+    for _ in range(300):
+        expect(lingering[-1].do("QUIT") == b"OK")
+        lingering.append(n.conn(timeout=3))
+    expect(len(list(pathlib.Path(f"/proc/{n.process.pid}/fd").iterdir())) < 220)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
