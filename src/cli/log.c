@@ -20,6 +20,12 @@ int cmd_log(int argc, char **argv)
 {
     char error[512];
     bool dump = argc == 3 && strcmp(argv[1], "dump") == 0;
+    if (argc == 2 && strcmp(argv[1], "--help") == 0) {
+        puts(
+            "usage: synod log dump DIR     the log of a node that does not run, one line a record\n"
+            "       synod log check DIR    its damage only");
+        return EXIT_DONE;
+    }
     if (argc != 3 || (!dump && strcmp(argv[1], "check") != 0)) {
         fprintf(stderr, "synod log: say 'synod log dump DIR' (one line a record) or 'synod log "
                         "check DIR' (damage only)\n");

@@ -436,6 +436,26 @@ static void page_row(void *ctx, const struct command *c)
     (void)command_children(c, page_row, ctx);
 }
 
+static const char differences[] =
+    "\n## What differs from Redis 7.0\n\nThe tests of its own suite that fail are of these "
+    "kinds.\n\n| | why |\n|---|---|\n"
+    "| maxmemory, eviction, idle times | data is on disk, and nothing is evicted |\n"
+    "| CLIENT TRACKING, MIGRATE, SWAPDB, PFSELFTEST, LATENCY's events | not built |\n"
+    "| BUSY, SCRIPT KILL, long scripts | a script is stopped at its limit, and has done nothing |\n"
+    "| DEBUG, CONFIG and INFO of buffers, AOF, lazy freeing, reference counts | they are of "
+    "Redis's insides |\n"
+    "| order of small hashes, sets and geo results; a cache in HyperLogLogs; trimming with `~` | "
+    "Redis promises none of it; trimming is exact |\n"
+    "| digits of scores; errors of streams and rights; BLOCK in scripts | as in Redis 7.2 |\n"
+    "| what a library sees as it is loaded | more than in Redis, and still no keys |\n"
+    "| MONITOR, commandstats, SLOWLOG, CLIENT PAUSE | they are about a node's clients: not what "
+    "scripts call, nor expiry |\n"
+    "| a refused SELECT | closes the connection, for clients would go on where they were |\n"
+    "| WATCH; COMMAND GETKEYSANDFLAGS | all keys of a command that writes count as written |\n"
+    "| 100,000 members at once, values over 32 MiB | refused, for others would wait |\n"
+    "| patterns with thousands of stars | are matched, where Redis gives up |\n"
+    "| streams restored from Redis 6 | a group does not know how many it has read |\n";
+
 void command_reference(struct buf *out)
 {
     buf_printf(
@@ -453,4 +473,5 @@ void command_reference(struct buf *out)
                    sections[i].title);
         (void)each_below(NULL, page_row, &p);
     }
+    buf_append_bytes(out, bytes_str(differences));
 }

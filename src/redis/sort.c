@@ -30,6 +30,7 @@ struct item {
 
 struct sort {
     const struct command *command; /* NULL: its user may do anything */
+    bool denied;                   /* a pattern came to a key that it may not read */
     struct view *view;
     struct pattern by, *get;
     uint32_t gets;
@@ -124,17 +125,21 @@ static bool name_key(struct sort *s, const struct pattern *p, const struct item 
     buf_append_bytes(&s->key, p->before);
     buf_append_bytes(&s->key, item_text(s, x));
     buf_append_bytes(&s->key, p->behind);
-    struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
-    if (s->command && user_judge(s->view->user, s->command, &alone, s->view->db).kind) return false;
     return s->key.size <= COMMAND_KEY_MAX;
 }
+
+#define ERR_DENIED "NOPERM a pattern of SORT comes to a key that this user may not read"
 
 /* Announces the keys of `count` items. False: return. */
 static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64_t count)
 {
-    if (!p->named || !s->view->touch) return true;
-    for (uint64_t i = from; i < from + count; i++)
-        if (name_key(s, p, &s->item[i])) (void)view_touch(s->view, buf_bytes(&s->key), false);
+    if (!p->named || !(s->view->touch || s->command)) return true;
+    for (uint64_t i = from; i < from + count && !s->denied; i++) {
+        if (!name_key(s, p, &s->item[i])) continue;
+        struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
+        s->denied = s->command && user_judge(s->view->user, s->command, &alone, s->view->db).kind;
+        if (!s->denied) (void)view_touch(s->view, buf_bytes(&s->key), false);
+    }
     return !s->view->missed;
 }
 
@@ -284,6 +289,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
         for (uint32_t g = 0; g < s->gets && count == size; g++)
             (void)touch(s, &s->get[g], 0, s->items); /* with those of BY */
         if (s->has_by) (void)touch(s, &s->by, 0, s->items);
+        if (s->denied) return reply_error(out, ERR_DENIED);
         if (s->view->missed || !weigh(s, out)) return;
         qsort_r(s->item, s->items, sizeof *s->item, compare, s);
     } else {
@@ -291,6 +297,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
         from = 0;
     }
     for (uint32_t g = 0; g < s->gets; g++) (void)touch(s, &s->get[g], from, s->items ? count : 0);
+    if (s->denied) return reply_error(out, ERR_DENIED);
     if (s->view->missed) return;
     s->stores ? store_items(s, from, count, out) : reply_items(s, from, count, out);
 }

@@ -228,6 +228,7 @@ static void write_done(void *ctx, int error)
     uint64_t now = io_now(l->io), took = now - b->started;
     l->last_completion = now;
     l->stats.write_ns_total += took;
+    spans_add(&l->stats.took, took / 1000);
     if (took > l->stats.write_ns_max) l->stats.write_ns_max = took;
     b->complete = true;
     while (!list_empty(&l->flying)) {

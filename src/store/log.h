@@ -16,6 +16,7 @@
 #define SYNOD_STORE_LOG_H
 
 #include "base/io.h"
+#include "base/spans.h"
 #include "paxos/paxos.h"
 
 enum log_record_type {
@@ -143,6 +144,7 @@ struct log_stats {
     uint64_t
         read_errors; /* reads that failed, or found damaged records (which are not handed out) */
     uint64_t reserve_bytes; /* see log_set_reserve */
+    struct spans took;      /* writes */
 };
 void log_stats(const struct log *l, struct log_stats *out);
 

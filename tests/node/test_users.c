@@ -37,7 +37,8 @@ TEST(rights_go_with_a_command_to_wherever_it_is_evaluated)
         begins(k, "EVAL \"return redis.call('get','b')\" 1 a", "-NOPERM");
         begins(k, "EVAL \"return redis.call('get','b')\" 3 a a1 a2", "-NOPERM");
         client_says(k, "KEYS *\r\nDBSIZE\r\nRANDOMKEY", "*1\r\n$1\r\na\r\n:1\r\n$1\r\na\r\n");
-        client_says(k, "RPUSH al b\r\nSORT al BY no GET *\r\nDEL al", ":1\r\n*1\r\n$-1\r\n:1\r\n");
+        begins(k, "RPUSH al b", ":1"), begins(k, "SORT al BY *", "-NOPERM"),
+            begins(k, "DEL al", ":1");
         begins(k, "SCRIPT LOAD \"return 1\"", "$40");
     }
     cluster_deinit(&c);
@@ -90,9 +91,11 @@ TEST(tokens_channels_and_values_of_others_stay_theirs)
     struct client *admin = with_ann(&c, "~a* %W~z &a +@all (%R~* +exists)"), *k = ann(&c, 1);
     client_says(admin, "BEGIN\r\nSET a 2\r\nIDEMPOTENT t COMMIT\r\nSUBSCRIBE c", OK OK OK "*3");
     client_says(k, "BEGIN\r\nSET a 3", OK OK), begins(k, "IDEMPOTENT t COMMIT", "-ERR");
+    begins(k, "PUBLISH a x", ":0"), begins(k, "PUBLISH c x", "-NOPERM"),
+        begins(k, "PSUBSCRIBE ?", "-NOPERM");
     begins(k, "PUBSUB CHANNELS", "*0"), begins(k, "ZADD z 1 m", ":1"),
         begins(k, "ZADD z INCR 0 m", "-NOPERM");
-    client_says(k, "RPUSH al b\r\nSORT al BY no GET *", ":1\r\n*1\r\n$-1\r\n");
+    client_says(k, "RPUSH al b\r\nSORT al BY no GET *", ":1\r\n-NOPERM");
     cluster_deinit(&c);
 }
 

@@ -161,6 +161,9 @@ def metrics_are_for_who_may_ask_info_and_have_all_that_is_deployed(env):
     used = set(re.findall(r"\b(?:redis|synod)_\w+", (DEPLOY / "alerts.yml").read_text() + (DEPLOY / "grafana.json").read_text()))
     lacking = used - {name.split("{")[0] for name in values}
     expect(lacking == {"synod_certificate_end_timestamp_seconds"}, lacking)
+    admin = entered(n, "admin", "sesame1")
+    admin.pipeline([("GET", i if i % 4 else "busy") for i in range(40000)])
+    expect(admin.do("SYNOD", "HOT")[0][:2] == [b"busy", 0] and values['synod_stage_duration_seconds_count{stage="peers"}'] > 0)
     if shutil.which("promtool"):
         run(["promtool", "check", "metrics"], input=text, check=True)
         run(["promtool", "check", "rules", DEPLOY / "alerts.yml"], check=True)

@@ -525,6 +525,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     case RAN_DONE: break;
     }
     if (await_is_word(r->command, buf_bytes(&r->reply))) r->hold = HOLD_NONE;
+    if (n->now > r->came && !r->command->awaits && !(r->command->flags & CMD_INTERNAL))
+        spans_add(&n->usage.queue, (n->now - r->came) / 1000);
     request_notices(r, buf_bytes(&n->view.notices));
     request_evaluated(r);
     return ATTEMPT_OVER;

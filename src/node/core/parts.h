@@ -3,6 +3,7 @@
 #define SYNOD_NODE_CORE_PARTS_H
 
 #include "node/core/peer.h"
+#include "base/spans.h"
 #include "redis/users.h"
 #include "script/engine.h"
 
@@ -97,13 +98,12 @@ struct slow_entry {
     char client[64], client_name[64];
 };
 
-#define SLOW_ENTRIES  128
-#define USAGE_BUCKETS 32 /* of microseconds, each twice as wide as the one before */
-#define USAGE_ERRORS  32
+#define SLOW_ENTRIES 128
+#define USAGE_ERRORS 32
 
 struct command_usage {
-    uint64_t calls, micros, failed;
-    uint64_t bucket[USAGE_BUCKETS];
+    struct spans took;
+    uint64_t failed;
 };
 
 struct usage {                     /* since the start, or CONFIG RESETSTAT (usage.c) */
@@ -113,6 +113,15 @@ struct usage {                     /* since the start, or CONFIG RESETSTAT (usag
         uint64_t count;
     } error[USAGE_ERRORS];
     uint64_t errors;
+    /* Of what is led here (seat/sample.c): a request until it could be evaluated; that; an entry
+     * until it was chosen. */
+    struct spans queue, evaluate, peers;
+    struct hot_key {
+        uint64_t hash, weight;
+        uint8_t db, size;
+        uint8_t name[126]; /* its beginning */
+    } hot[32];
+    uint64_t cooled_at;
 };
 
 #endif

@@ -409,6 +409,24 @@ static void local_synod_rebuild(struct local *l)
     reply_ok(l->out);
 }
 
+static void local_synod_hot(struct local *l)
+{
+    const struct usage *u = &l->n->usage;
+    size_t count = 0, before = l->out->out->size;
+    sample_cool(l->n);
+    for (const struct hot_key *k = u->hot; k < u->hot + sizeof u->hot / sizeof *k; k++) {
+        struct bytes name = bytes_of(k->name, k->size);
+        if (k->weight < 2 || !user_may_read(l->c->user, k->db, name)) continue;
+        count++;
+        reply_array(l->out, 3);
+        reply_bulk(l->out, name), reply_i64(l->out, k->db),
+            reply_i64(l->out, (int64_t)k->weight * SAMPLE_EVERY);
+    }
+    size_t head = l->out->out->size;
+    reply_array(l->out, count);
+    reply_lift(l->out, head, before);
+}
+
 static void local_synod_plan(struct local *l)
 {
     struct buf text = {0};
@@ -565,6 +583,7 @@ static const struct local_row locals[] = {
     {"slowlog|reset", local_slowlog_reset},
     {"synod|digest", local_synod_digest},
     {"synod|rebuild", local_synod_rebuild},
+    {"synod|hot", local_synod_hot},
     {"synod|plan", local_synod_plan},
     {"synod|status", local_synod_status},
     {"txn|list", local_txn_list},

@@ -15,12 +15,6 @@ static struct command_usage *usage_of(struct node *n, const struct command *c)
     return &n->usage.command[command_index(c)];
 }
 
-static unsigned bucket_of(uint64_t micros)
-{
-    unsigned b = micros < 2 ? 0 : 64u - (unsigned)__builtin_clzll(micros - 1); /* up to 1 << b */
-    return b < USAGE_BUCKETS ? b : USAGE_BUCKETS - 1;
-}
-
 /* The first word of an error. */
 static void note_error(struct usage *u, struct bytes error)
 {
@@ -88,10 +82,8 @@ void usage_note(struct client *c, const struct answer *a, struct bytes reply)
     bool error = outcome_fails(reply);
     if (error) note_error(&n->usage, outcome_of(reply).bytes);
     if (u) {
-        u->calls++;
-        u->micros += micros;
+        spans_add(&u->took, micros);
         u->failed += error;
-        u->bucket[bucket_of(micros)]++;
     }
     if (a->command) slow_note(c, (int64_t)micros);
 }
@@ -118,7 +110,7 @@ static void each_used(struct node *n, usage_each *each, void *ctx)
     for (size_t t = 0; t < COMMAND_ROWS && u; t++) {
         size_t count = *command_table[t].count;
         for (size_t i = 0; i < count; i++, u++)
-            if (u->calls) each(&command_table[t].row[i], u, ctx);
+            if (u->took.count) each(&command_table[t].row[i], u, ctx);
     }
 }
 
@@ -129,8 +121,8 @@ static void put_stats(const struct command *c, const struct command_usage *u, vo
     buf_printf(ctx,
                "cmdstat_%s:calls=%llu,usec=%llu,usec_per_call=%.2f,rejected_calls=0,failed_calls="
                "%llu\r\n",
-               name, (unsigned long long)u->calls, (unsigned long long)u->micros,
-               (double)u->micros / (double)u->calls, (unsigned long long)u->failed);
+               name, (unsigned long long)u->took.count, (unsigned long long)u->took.micros,
+               (double)u->took.micros / (double)u->took.count, (unsigned long long)u->failed);
 }
 
 void usage_put_commands(struct node *n, struct buf *out)
@@ -143,8 +135,8 @@ static uint64_t percentile(const struct command_usage *u, uint64_t per_mille)
 {
     uint64_t seen = 0;
     unsigned b = 0;
-    for (; b < USAGE_BUCKETS - 1; b++)
-        if ((seen += u->bucket[b]) * 1000 >= u->calls * per_mille) break;
+    for (; b < SPANS_BUCKETS - 1; b++)
+        if ((seen += u->took.bucket[b]) * 1000 >= u->took.count * per_mille) break;
     return 1ull << b;
 }
 
@@ -192,18 +184,18 @@ static void put_histogram(const struct command *c, const struct command_usage *u
     uint64_t seen = 0;
     command_full_name(c, name);
     if (!is_wanted(h->wanted, c, name)) return;
-    for (unsigned b = 0; b < USAGE_BUCKETS; b++) buckets += u->bucket[b] > 0;
+    for (unsigned b = 0; b < SPANS_BUCKETS; b++) buckets += u->took.bucket[b] > 0;
     h->count++;
     reply_bulk_str(&h->items, name);
     reply_map(&h->items, 2);
     reply_bulk_str(&h->items, "calls");
-    reply_i64(&h->items, (int64_t)u->calls);
+    reply_i64(&h->items, (int64_t)u->took.count);
     reply_bulk_str(&h->items, "histogram_usec");
     reply_map(&h->items, buckets);
-    for (unsigned b = 0; b < USAGE_BUCKETS; b++) {
-        if (!u->bucket[b]) continue;
+    for (unsigned b = 0; b < SPANS_BUCKETS; b++) {
+        if (!u->took.bucket[b]) continue;
         reply_i64(&h->items, (int64_t)(1ull << b));
-        reply_i64(&h->items, (int64_t)(seen += u->bucket[b]));
+        reply_i64(&h->items, (int64_t)(seen += u->took.bucket[b]));
     }
 }
 
@@ -223,7 +215,8 @@ static void put_calls(const struct command *c, const struct command_usage *u, vo
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
-    buf_printf(ctx, "redis_commands_total{cmd=\"%s\"} %llu\n", name, (unsigned long long)u->calls);
+    buf_printf(ctx, "redis_commands_total{cmd=\"%s\"} %llu\n", name,
+               (unsigned long long)u->took.count);
 }
 
 static void put_seconds(const struct command *c, const struct command_usage *u, void *ctx)
@@ -231,26 +224,46 @@ static void put_seconds(const struct command *c, const struct command_usage *u, 
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
     buf_printf(ctx, "redis_commands_duration_seconds_total{cmd=\"%s\"} %.6f\n", name,
-               (double)u->micros / 1e6);
+               (double)u->took.micros / 1e6);
 }
 
 #define HISTOGRAM "synod_command_duration_seconds"
 
-/* From 128 µs to 8 s. */
-static void put_buckets(const struct command *c, const struct command_usage *u, void *ctx)
+/* From 2 to the power of `least` microseconds up to 8 s. */
+static void put_spans(const char *metric, const char *label, const struct spans *s, unsigned least,
+                      struct buf *out)
 {
-    char name[COMMAND_NAME_MAX];
-    unsigned long long seen = 0, all = u->calls;
-    command_full_name(c, name);
+    unsigned long long seen = 0, all = s->count;
     for (unsigned b = 0; b <= 23; b++) {
-        seen += u->bucket[b];
-        if (b >= 7)
-            buf_printf(ctx, HISTOGRAM "_bucket{cmd=\"%s\",le=\"%u.%06u\"} %llu\n", name,
+        seen += s->bucket[b];
+        if (b >= least)
+            buf_printf(out, "%s_bucket{%s,le=\"%u.%06u\"} %llu\n", metric, label,
                        (1u << b) / 1000000, (1u << b) % 1000000, seen);
     }
-    buf_printf(ctx, HISTOGRAM "_bucket{cmd=\"%s\",le=\"+Inf\"} %llu\n", name, all);
-    buf_printf(ctx, HISTOGRAM "_sum{cmd=\"%s\"} %.6f\n", name, (double)u->micros / 1e6);
-    buf_printf(ctx, HISTOGRAM "_count{cmd=\"%s\"} %llu\n", name, all);
+    buf_printf(out, "%s_bucket{%s,le=\"+Inf\"} %llu\n", metric, label, all);
+    buf_printf(out, "%s_sum{%s} %.6f\n", metric, label, (double)s->micros / 1e6);
+    buf_printf(out, "%s_count{%s} %llu\n", metric, label, all);
+}
+
+static void put_buckets(const struct command *c, const struct command_usage *u, void *ctx)
+{
+    char name[COMMAND_NAME_MAX], label[COMMAND_NAME_MAX + 8];
+    command_full_name(c, name);
+    snprintf(label, sizeof label, "cmd=\"%s\"", name);
+    put_spans(HISTOGRAM, label, &u->took, 7, ctx);
+}
+
+static void put_stages(const struct node *n, struct buf *out)
+{
+    const char *metric = "synod_stage_duration_seconds";
+    struct log_stats log;
+    log_stats(n->log, &log);
+    metrics_head(out, metric, "histogram",
+                 "Stages of commands here; evaluate and peers by samples.");
+    put_spans(metric, "stage=\"queue\"", &n->usage.queue, 2, out);
+    put_spans(metric, "stage=\"evaluate\"", &n->usage.evaluate, 2, out);
+    put_spans(metric, "stage=\"disk\"", &log.took, 2, out);
+    put_spans(metric, "stage=\"peers\"", &n->usage.peers, 2, out);
 }
 
 void usage_put_metrics(struct node *n, struct buf *out)
@@ -263,6 +276,7 @@ void usage_put_metrics(struct node *n, struct buf *out)
     metrics_head(out, HISTOGRAM, "histogram",
                  "From a command's arrival until its answer could leave.");
     each_used(n, put_buckets, out);
+    put_stages(n, out);
 }
 
 /* ---- of one client ---- */

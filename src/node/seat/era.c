@@ -10,7 +10,7 @@
 static void plans_drop(struct group *g)
 {
     buf_clear(&g->config_wanted);
-    g->alone_at = 0;
+    g->alone_at = g->timed = 0;
     g->draining = g->reopen = false;
     g->sealed_since = 0;
     g->reconcile_at = 0;

@@ -177,6 +177,7 @@ static void fx_chosen(struct group *g, const struct paxos_effect *fx)
     bool data = fx->valid && e->kind == PAXOS_DATA;
 
     if (tracing(g)) trace_chosen(g, e->position);
+    if (e->position == g->timed) sample_chosen(g);
     bool follows = !g->broken && g->doubt != GROUP_LOST;
     if (follows && (!data || g->node->seat->follows(g, e))) apply(g, e, fx->valid);
     if (fx->take_value) value_release(e->value);
@@ -435,6 +436,7 @@ static void propose(struct group *g)
     ASSERT(paxos_next_position(g->px) == g->shard->next);
     g->node->stats.effects_bytes += v->size;
     g->dirty = false;
+    if (!g->timed) g->timed = g->shard->next, g->timed_at = g->node->now;
     shard_proposed(g->shard);
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_PROPOSE,
                                         .value = v,

@@ -175,6 +175,7 @@ struct group {
     uint64_t told;               /* the newest position that a reply from another node came with */
     uint64_t stale_after;        /* READONLY: nothing is read here before, for a cut may be held */
     struct list pins;            /* states of the replica here that are kept (pin.c) */
+    uint64_t timed, timed_at;    /* a position, and when it was proposed; 0: none */
     uint64_t quiet_until;        /* until then none begins here: something waits for their end */
     uint64_t load, load_before, load_rate; /* commands evaluated; a second ago; per second */
 };

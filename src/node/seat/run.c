@@ -164,12 +164,12 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd),
                               .db = o.db};
     size_t before = out->size;
-    uint64_t saw;
+    uint64_t saw, random = prng_u64(&n->random), began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
 
     io_doing(n->io, cmd->name, g->id);
     if (cut_is(cmd)) cut_before(g);
     enum shard_result result =
-        shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &saw);
+        shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &saw);
     if (result == SHARD_DONE && view_wrote(&n->view)) {
         seat_wrote(g, cmd, a);
         note_written(g, buf_bytes(&run.written));
@@ -200,6 +200,7 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     if (hold->passes) cut_after(g);
     seat_count(n, cmd, &n->view);
     g->load++;
+    if (began) sample_command(n, cmd, a, began);
     return RAN_DONE;
 }
 

@@ -202,6 +202,13 @@ void seat_count(struct node *n, const struct command *cmd, const struct view *v)
 size_t seat_reply_wants(struct view *v, size_t before);
 bool seat_may_read_away(const struct command *cmd);
 
+/* ---- sample.c ---- */
+#define SAMPLE_EVERY 128 /* of so many evaluations one is looked at */
+void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
+                    uint64_t began);
+void sample_chosen(struct group *g);
+void sample_cool(struct node *n); /* and sorts usage.hot, the hottest first */
+
 /* ---- scrub.c ---- */
 void scrub_init(struct node *n);
 void scrub_free(struct node *n);
