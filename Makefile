@@ -22,7 +22,7 @@ FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program run test quick apps sim soak upgrade-test canary fuzz bench check format deb install clean deps help
+.PHONY: all program run test quick apps sim soak upgrade-test canary fuzz bench check format deb deb-test install clean deps help
 all: $(BUILD)/build.ninja
 	@ninja -C $(BUILD)
 	@ln -sfn src/cli/synod $(SYNOD)
@@ -93,6 +93,10 @@ format:
 deb: program
 	@tools/deps --deb
 	tools/deb $(BUILD)
+
+deb-test: deb
+	@tools/deps --deb-test
+	tests/real/package.sh $(BUILD)/synod.deb
 
 install: all
 	meson install -C $(BUILD) --no-rebuild

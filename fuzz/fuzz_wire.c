@@ -3,6 +3,8 @@
 #include "base/hash.h"
 #include "node/wire/wire.h"
 #include "paxos/msg.h"
+#include "node/wire/proof.h"
+#include "ring/ring.h"
 
 #include <stdlib.h>
 
@@ -24,6 +26,19 @@ static void paxos_again(const struct paxos_message *m, const struct bytes *value
     buf_deinit(&out);
 }
 
+/* No two first messages prove a secret that their sender has not. */
+static void guess(struct bytes both, bool dials)
+{
+    struct proof p;
+    struct buf out = {0};
+    if (both.size != 2 * PROOF_SIZE) return;
+    proof_begin(&p, BYTES("what nodes have in common"), dials, (uint64_t[4]){1}, &out);
+    for (size_t at = 0; at < both.size; at += PROOF_SIZE)
+        proof_step(&p, WIRE_PROOF, bytes_of(both.data + at, PROOF_SIZE), &out);
+    if (p.state != PROOF_FAILED) abort();
+    buf_deinit(&out);
+}
+
 static void payload_any(struct bytes payload, struct buf *storage)
 {
     struct wire_hello hello;
@@ -39,6 +54,8 @@ static void payload_any(struct bytes payload, struct buf *storage)
     struct bytes values[64];
 
     (void)wire_get_hello(payload, &hello);
+    guess(payload, false), guess(payload, true);
+    (void)ring_row_decode(payload, &(struct ring_row){0});
     struct reader commands = r, replies = r;
     while (reader_left(&commands) && wire_get_command(&commands, &command, storage)) continue;
     while (reader_left(&replies) && wire_get_reply(&replies, &reply)) continue;

@@ -1,0 +1,29 @@
+/* A file of users. What is taken must give the very same rights once it has been through the
+ * cluster map, for it is kept as text. */
+#include "redis/users.h"
+
+#include <stdlib.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct buf why = {0}, row = {0};
+    struct users *all = users_decode((struct bytes){0});
+    if (users_load(all, bytes_of(data, size), &why)) {
+        users_encode(all, &row);
+        struct users *again = users_decode(buf_bytes(&row));
+        for (uint32_t i = 0; i < all->count; i++) {
+            const struct user *a = all->user[i], *b = users_holder(again, a->id);
+            if (!user_same_rights(a, b) || a->on != b->on || a->nopass != b->nopass ||
+                a->almighty != b->almighty ||
+                !bytes_equal(buf_bytes(&a->hashes), buf_bytes(&b->hashes)))
+                abort();
+        }
+        users_release(again);
+    }
+    users_release(all);
+    users_release(users_decode(bytes_of(data, size)));
+    buf_deinit(&why), buf_deinit(&row);
+    return 0;
+}

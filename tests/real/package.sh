@@ -1,0 +1,55 @@
+#!/bin/bash
+# Three machines of a bare Debian with systemd, in namespaces, are set up from the package alone by the very lines of docs/OPERATIONS.md.
+# package.sh SYNOD.DEB, as root. BARE names a root that debootstrap has made before.
+set -eu
+[ -n "${INSIDE:-}" ] || INSIDE=1 exec unshare --mount --cgroup --pid --fork --mount-proc "$0" "$@" # whatever is started ends with it
+top=$(cd "$(dirname "$0")/../.." && pwd)
+package=$(realpath "$1")
+mount -t tmpfs none /run
+mount -t cgroup2 none /sys/fs/cgroup
+groups=$(mktemp -d /sys/fs/cgroup/synod-test.XXXX)
+trap 'echo 1 >$groups/cgroup.kill; sleep 2; find $groups -depth -type d -delete' EXIT
+mkdir /run/test && cd /run/test
+
+lines() { awk -v n="$1" '/^```/ { fence++; next } fence == 2 * n - 1' "$top/docs/OPERATIONS.md"; }
+on() { nsenter --all --target "$(pgrep -x -P "$(cat "pid$1")" systemd)" sh -ec "cd /root; $2"; }
+soon() { for _ in $(seq 60); do "$@" >/dev/null 2>&1 && return; sleep 1; done; tail -n 20 log*; "$@"; }
+
+if [ -n "${BARE:-}" ]; then
+    cp -a "$BARE" bare
+else
+    debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus "$(. /etc/os-release; echo "$VERSION_CODENAME")" bare >/dev/null
+fi
+cp "$package" "$top/examples/jobs/top_dependencies.lua" bare/root
+cp /etc/hosts bare/etc
+chroot bare sh -ec 'apt-get update; apt-get install -y --download-only /root/synod.deb' >/dev/null # the machines reach each other alone
+(cd bare/root && lines 1 | sh -e 2>/dev/null)
+
+ip netns add switch
+ip -n switch link add name lan up type bridge
+for i in 1 2 3; do
+    ip netns add "m$i"
+    ip -n switch link add "to$i" up master lan type veth peer eth0 netns "m$i"
+    printf '%s\n' "address add 10.0.0.$i/24 dev eth0" "link set eth0 up" "link set lo up" | ip -n "m$i" -batch -
+    cp -a bare "m$i"
+    mkdir "$groups/$i"
+    (echo 0 >"$groups/$i/cgroup.procs" &&
+        exec systemd-nspawn --boot --directory "m$i" --register=no --keep-unit --network-namespace-path "/run/netns/m$i" --console=read-only) >"log$i" 2>&1 &
+    echo $! >"pid$i" && disown
+    soon on $i "systemctl is-active multi-user.target"
+    on $i "cd 10.0.0.$i; $(lines 2)" >"log$i.install" 2>&1 || { tail "log$i.install"; on $i "journalctl -n 20 -u synod"; exit 1; }
+done
+
+well="$(lines 3) --json | grep -q '\"state\": *\"ok\"'"
+cli='REDISCLI_AUTH=$(cat password) redis-cli --tls --cacert ca.crt --user admin -h 10.0.0.2'
+soon on 1 "$well"
+on 1 "$(lines 3) | tail -n 1"
+echo "ok three machines are a cluster"
+on 1 "$well; seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run top_dependencies.lua --at 10.0.0.1:6379 | grep 3000 >/dev/null"
+echo "ok a job with a loop runs under the unit"
+for i in 1 2 3; do
+    on $i "systemctl restart synod"
+    soon on 1 "$well"
+done
+on 2 "logrotate -f /etc/logrotate.d/synod; sleep 1; $cli dbsize | grep -qx 3000; grep -q auth /var/log/synod/audit.log; ! pgrep -u root -x synod"
+echo "ok it is restarted, its audit is rotated, and it is not root"
