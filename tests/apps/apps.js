@@ -26,23 +26,25 @@ async function sockets(adapterAt) {
 }
 
 const apps = {
-  async bullmq() {
+  async bullmq(called = 'jobs') {
     const { FlowProducer, Queue, QueueEvents, Worker } = require('bullmq');
-    const queue = heed(new Queue('jobs', { connection: here }));
+    const queue = heed(new Queue(called, { connection: here }));
     let ticks = 0, told = 0;
-    heed(new Worker('jobs', async job => {
+    heed(new Worker(called, async job => {
       if (job.name === 'tick') return ticks++;
       if (job.name === 'child') return job.data.n;
       return did(job.name === 'parent' ? Object.values(await job.getChildrenValues())[0] : job.data.n);
     }, { connection: there, concurrency: 10 })).on('failed', (_, error) => errors.push(error));
     if (!pause) return n => queue.add('job', { n });
     const flows = heed(new FlowProducer({ connection: here }));
-    await heed(new QueueEvents('jobs', { connection: here })).on('completed', () => told++).waitUntilReady();
+    await heed(new QueueEvents(called, { connection: here })).on('completed', () => told++).waitUntilReady();
     await queue.upsertJobScheduler('tick', { every: 500 }, { name: 'tick' });
     awaited.push(() => ticks >= 3 && told >= jobs);
     return n => (n % 7 ? queue.add('job', { n }, { delay: later(n), priority: n % 3 })
-      : flows.add({ name: 'parent', queueName: 'jobs', children: [{ name: 'child', queueName: 'jobs', data: { n } }] }));
+      : flows.add({ name: 'parent', queueName: called, children: [{ name: 'child', queueName: called, data: { n } }] }));
   },
+
+  'bullmq-tagged': () => apps.bullmq('{jobs}'),
 
   async bull() {
     const Bull = require('bull'), queue = heed(new Bull('old', { redis: here }));
