@@ -80,8 +80,8 @@ static int server_options_finish(struct server_options *o, const char *command, 
     if (strcmp(o->join, o->peer) == 0)
         return cli_usage(command, "--join takes another node's peer address; %s is this one's",
                          o->join);
-    if (strcmp(o->listen, o->peer) == 0 || strcmp(o->listen, o->http) == 0 ||
-        strcmp(o->peer, o->http) == 0)
+    if (strcmp(o->listen, o->peer) == 0 ||
+        (*o->bind_http && (strcmp(o->listen, o->http) == 0 || strcmp(o->peer, o->http) == 0)))
         return cli_usage(command, "--listen, --peer and --http need three different addresses");
     if (found && o->found_self == o->found_count)
         return cli_usage(command, "this node's peer address %s is not among --found %s", o->peer,

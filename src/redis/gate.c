@@ -41,6 +41,9 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
         return REFUSE("ERR '%s' is there once all nodes are upgraded: it needs level %u, and the "
                       "cluster is at %u (INFO server)",
                       c->name, c->level, g->level);
+    if (g->user && !g->level && !(c->flags & CMD_NOAUTH))
+        return REFUSE("NOPERM a user with limited rights is served once all nodes are upgraded: "
+                      "older ones would not heed them");
     return !g->user || has_rights(g, c, a, out);
 }
 

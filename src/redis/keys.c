@@ -512,7 +512,7 @@ const struct command keys_commands[] = {
     {"object", "debug", 3, CMD_READONLY | CMD_ADMIN | CMD_NOSCRIPT, 2, 2, 1, .fn = cmd_debug_object,
      .group = "server", .since = "1.0.0", .complexity = "O(1)",
      .summary = "How a key is stored: the id of its rows, if it has any, and its slot",
-     .syntax = "key"},
+     .syntax = "key", .level = 1},
     {"del", NULL, -2, CMD_WRITE, KEYS_ALL, .fn = cmd_del, .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys", .summary = "Deletes keys",
      .syntax = "key [key ...]"},

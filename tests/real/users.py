@@ -193,5 +193,22 @@ def connections_that_linger_leave_descriptors_for_files(env):
     expect(len(list(pathlib.Path(f"/proc/{n.process.pid}/fd").iterdir())) < 220)
 
 
+@scenario(backends=("epoll",))
+def a_thousand_users_reach_who_joins_and_none_is_served_by_older_nodes(env):
+    c, users = env.cluster(nodes=1, spares=1), pathlib.Path(env.dir, "users")
+    users.write_text("".join(f"user u{i} on >{i} ~a ~{'x' * 120} +@read\n" for i in range(999)), "ascii")
+    n = c.nodes[0]
+    n.extra = ["--aclfile", str(users), "--hold-level"]
+    expect("upgraded" in entered(c.up().any(), "u1", 1).do("GET", "a"))
+    n.extra.pop()
+    c.restart_all()
+    until(20, "the cluster has them", lambda: n.do("ACL", "SETUSER", "u1") == b"OK")
+    expect("at most" in n.do("ACL", "SETUSER", "more"))
+    other = c.newcomer()
+    c.joined(other.start())
+    until(20, "it has them", lambda: other.do("AUTH", "u998", 998) == b"OK")
+    expect(entered(other, "u998", 998).do("KEYS", "*") == [])
+
+
 if __name__ == "__main__":
     sys.exit(main())
