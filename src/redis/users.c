@@ -50,7 +50,9 @@ struct users *users_decode(struct bytes row)
     while (reader_left(&r) && all->count < USERS_MAX) {
         uint32_t id = reader_u32(&r);
         struct bytes name = reader_blob(&r), rules = reader_blob(&r);
-        if (r.bad || !id || !name.size || name.size > USER_NAME_MAX) break;
+        if (r.bad || !id || !name.size || name.size > USER_NAME_MAX ||
+            memchr(name.data, 0, name.size))
+            break;
         struct user *u = add(all, id, name);
         if (!user_apply(u, rules, &why)) (void)user_apply(u, BYTES("reset"), &why);
     }

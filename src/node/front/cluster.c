@@ -237,7 +237,6 @@ static void range_pair(void *ctx, struct group *g, int lo, int hi)
 
 static void shard_node(const struct client *c, uint16_t id, bool master, struct reply *out)
 {
-    struct node *n = c->node;
     struct place p = place_of(c, id);
     reply_map(out, 7);
     reply_bulk_str(out, "id"), reply_bulk_str(out, p.id);

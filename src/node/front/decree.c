@@ -16,16 +16,17 @@ static void end(struct request *r)
 static void answered(void *ctx, struct outcome got)
 {
     struct request *r = ctx;
-    struct outcome epoch;
-    if (outcome_next(&got, &epoch)) {
-        r->place = (uint64_t)epoch.number;
+    struct outcome epoch = {0};
+    bool done = outcome_next(&got, &epoch);
+    r->place = (uint64_t)epoch.number;
+    r->began = r->node->now + AGAIN_AFTER;
+    list_push(&r->node->decrees, &r->link);
+    if (done) {
         buf_append_bytes(&r->reply, got.bytes);
     } else if (!outcome_passes(got) || r->node->now > r->deadline) {
         reply_error_bytes(&(struct reply){&r->reply, 2}, got.bytes);
-        return end(r);
+        end(r);
     }
-    r->began = r->node->now + AGAIN_AFTER;
-    list_push(&r->node->decrees, &r->link);
 }
 
 void decree(struct local *l, struct bytes *word, uint32_t count)
