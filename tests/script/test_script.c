@@ -195,7 +195,7 @@ TEST(a_payload_restores_what_was_dumped)
     buf_append(&dump, line + 1, reply.size - (size_t)(line + 1 - reply.data) - 2);
 
     struct bytes put[] = {BYTES("FUNCTION"), BYTES("RESTORE"), buf_bytes(&dump), BYTES("APPEND")};
-    assert_string_equal(world_run_args(&f.w, put, 4), "ERR Library 'counter' already exists");
+    assert_string_equal(world_run_args(&f.w, put, 4), "ERR Library counter already exists");
     put[3] = BYTES("REPLACE");
     assert_string_equal(world_run_args(&f.w, put, 4), "OK");
     EXPECT_RUN(&f.w, "FUNCTION FLUSH", "OK");
