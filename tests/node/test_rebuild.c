@@ -260,6 +260,31 @@ TEST(a_node_starts_although_its_store_cannot_read_the_map)
     cluster_deinit(&c);
 }
 
+/* Seed 200168: all members that it knows of are replaced while it waits, and applies nothing. */
+TEST(a_damaged_replica_is_rebuilt_from_members_that_it_never_heard_of)
+{
+    struct cluster c;
+    cluster_init_small(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 1);
+    for (int i = 0; i < 20; i++) fill(k, "long-enough-for-some-flushes-of-the-small-memory-");
+    cluster_run(&c, 3000);
+    client_says(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(&c, 3, 1), cluster_join(&c, 4, 1);
+    cluster_run(&c, 5000);
+    assert_true(engine_mem_rot(c.member[0].disk, BYTES("\0\1"), BYTES("\xff\xff")));
+    node_scrub(c.member[0].node);
+    cluster_run(&c, 200);
+    for (uint32_t node = 3; node < 5; node++) {
+        client_say(k, "SYNOD GROUP MOVE 0 %u %u", node - 1, node + 1);
+        client_expect(k, "+OK\r\n");
+        cluster_run(&c, 1200);
+    }
+    assert_true(cluster_leader(&c, 0) >= 3 && !c.member[0].installs);
+    for (int i = 0; i < 100; i++) fill(k, "more-than-the-small-log-can-keep-for-who-is-behind-");
+    await_rebuilt(&c, 0, 1);
+    cluster_deinit(&c);
+}
+
 /* A node by itself, and one whose peers are gone, serve on and say what is wrong; when one comes
  * back it is rebuilt. */
 TEST(nobody_gives_up_what_no_other_has)

@@ -27,6 +27,7 @@ void rebuild_over(struct group *g)
 static bool has_successor(struct group *g)
 {
     if (MUTANT(MUTANT_LAST_GIVEN_UP)) return true;
+    if (g->led_beyond && ring_node_heard(g->node, g->led_beyond)) return true;
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         const struct group_peer *gp = group_peer(g, m->node);
