@@ -141,8 +141,9 @@ def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
         expect(line in lines, line, lines)
     expect(fields(k.do("ACL", "LOG")[0])["object"] == b"b" and not any(event == "read" for event, _, _ in lines))
     expect("sesame" not in repr([seen, lines, n.said(), k.pipeline([("SLOWLOG", "GET", -1), ("ACL", "LOG"), ("ACL", "LIST"), ("CONFIG", "GET", "*")])]))
-    expect(run(["grep", "-r", "sesame", n.dir]).returncode == 1)
     n.kill()
+    found = run(["grep", "-r", "sesame", n.dir])
+    expect(found.returncode == 1, found)
     n.extra[3] = "/dev/full"
     n.start()
     until(20, "a lost audit is told", lambda: re.search(r"\nsynod_audit_lost_bytes_total [1-9]", get(n, "metrics", b"admin:sesame1")[1]))
