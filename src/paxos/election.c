@@ -506,8 +506,11 @@ void election_on_resigned(struct turn *t, const struct paxos_message *m)
     if (m->ballot == px->promised) px->released = m->ballot;
     if (px->follow == m->ballot) follower_commit(t, m->chosen);
     if (px->role == PAXOS_FOLLOWER && (px->leader == m->from || px->leader == 0) &&
-        m->ballot >= px->promised)
+        m->ballot >= px->promised) {
+        uint64_t due = px->leader ? UINT64_MAX : px->campaign_at; /* it may be said often */
         election_restart(t);
+        if (due < px->campaign_at) px->campaign_at = due;
+    }
     catchup_heard(t, m->from, m->chosen, px->follow != m->ballot);
 }
 

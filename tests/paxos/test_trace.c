@@ -1008,3 +1008,15 @@ TEST(random_messages_never_break_an_invariant)
 }
 
 TEST_MAIN
+
+/* Seed 300345: one that waits for a snapshot says it again and again. */
+TEST(word_that_nobody_leads_does_not_put_a_campaign_off)
+{
+    NODE(n, .id = 3, .replicas = 3);
+    node_recv(&n, RESIGNED(.from = 1, .ballot = B(1, 1)));
+    uint64_t at = paxos_deadline(&n.px);
+    node_tick(&n, 20);
+    node_recv(&n, RESIGNED(.from = 1, .ballot = B(1, 1)));
+    assert_int_equal(paxos_deadline(&n.px), at);
+    node_end(&n);
+}
