@@ -332,3 +332,28 @@ TEST(a_rebuild_that_nobody_can_serve_is_called_off)
 }
 
 TEST_MAIN
+
+/* Seed 300645: the target's places are taken by snapshots that the sender has forgotten, and the
+ * sender's by those that the target has no place for. */
+TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other)
+{
+    struct cluster c;
+    cluster_init_small(&c, 3, 8, 3);
+    cluster_run(&c, 1000);
+    cluster_kill(&c, 2);
+    struct client *k = client_open(&c, 1);
+    cluster_run(&c, 2000);
+    for (int i = 0; i < 100; i++) fill(k, "more-than-the-small-log-can-keep-for-who-is-behind-");
+    cluster_run(&c, 5000);
+    cluster_kill(&c, 0), cluster_kill(&c, 1);
+    c.member[1].config.snapshot_rate = 1;
+    c.member[1].config.snapshot_chunk = 64;
+    cluster_start(&c, 1), cluster_start(&c, 2);
+    cluster_run(&c, 4000);
+    assert_int_equal(c.member[2].installs, 0);
+    cluster_kill(&c, 1);
+    c.member[1].config.snapshot_rate = 0;
+    cluster_start(&c, 1);
+    await_rebuilt(&c, 2, 8);
+    cluster_deinit(&c);
+}

@@ -465,16 +465,14 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
         n->stats.bad_frames++;
         return;
     }
-    if (!paxos_installing(g->px)) {
-        bool lacks = r.applied > paxos_chosen(g->px);
-        if (lacks && n->installing_count < SENDING_MAX) group_install_begin(g);
-        if (!lacks) say_ack(g, p->id, w.id, 0, WIRE_SNAP_DONE, (struct bytes){0});
-    }
-    if (!paxos_installing(g->px) || n->installing_count >= SENDING_MAX) return;
-    if (r.applied < paxos_chosen(g->px)) { /* what is here stays until it can be followed */
-        say_ack(g, p->id, w.id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
-        return;
-    }
+    if (!paxos_installing(g->px) && r.applied <= paxos_chosen(g->px))
+        return say_ack(g, p->id, w.id, 0, WIRE_SNAP_DONE, (struct bytes){0});
+    /* What is here stays until it can be followed. And no sender waits for a place here: those that
+     * have one may wait for the sender's. */
+    if (r.applied < paxos_chosen(g->px) || n->installing_count >= SENDING_MAX)
+        return say_ack(g, p->id, w.id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
+    if (!paxos_installing(g->px)) group_install_begin(g);
+    if (!paxos_installing(g->px)) return;
     struct installing *i = mem_zalloc(sizeof *i);
     i->group = g;
     i->from = p->id;
