@@ -735,3 +735,22 @@ TEST(a_node_that_starts_again_says_that_it_has_a_snapshot_no_more)
 }
 
 TEST_MAIN
+
+/* Seed 300077: each try of a client that gives up and comes again would leave one, for an hour. */
+TEST(no_snapshot_is_made_for_a_client_that_has_hung_up)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 1000);
+    cluster_kill(&c, 1), cluster_kill(&c, 2);
+    cluster_run(&c, 2000);
+    struct client *k = client_open(&c, 0);
+    client_say(k, "SNAPSHOT CREATE");
+    cluster_run(&c, 100);
+    client_close(k);
+    cluster_run(&c, 2000);
+    cluster_start(&c, 1), cluster_start(&c, 2);
+    cluster_run(&c, 8000);
+    client_says(client_open(&c, 0), "SNAPSHOT LIST", "*0\r\n");
+    cluster_deinit(&c);
+}

@@ -346,7 +346,7 @@ static void look(struct cutting *c)
         cut_step(&c->machine, CUT_EV_LATE, 0, on_effect, c);
     } else if (c->try_at && !c->runs && n->now >= c->try_at) {
         c->try_at = 0;
-        if (n->now >= c->deadline || c->r->gone)
+        if (n->now >= c->deadline || c->r->gone || (c->r->client && c->r->client->conn->ended))
             give_up(c);
         else
             attempt(c);
