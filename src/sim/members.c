@@ -60,9 +60,8 @@ static void join_through(struct member *m)
         const struct member *to = &s->member[(from + i) % s->nodes];
         bool helps = to->state == MEMBER_UP && to->id && !to->away && !to->damaged;
         bool may = to != m && (s->calm ? helps : to->state != MEMBER_IDLE);
-        if (!may) continue;
-        snprintf(m->join, sizeof m->join, "%s", to->peer);
-        return;
+        if (may || (to != m && !m->join[0])) snprintf(m->join, sizeof m->join, "%s", to->peer);
+        if (may) return;
     }
 }
 

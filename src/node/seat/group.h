@@ -99,7 +99,8 @@ struct group {
     bool damaged;    /* ... a part of it cannot be read, and goes first (scrub.c); */
     char *doubt_why; /* ... in a few words; NULL: it is */
     uint64_t doubt_at, succeeded_at;
-    uint16_t led_beyond; /* the node of a sound leader that came after `config`; 0: none */
+    uint16_t
+        led_beyond; /* the node of a sound leader that is ahead, whatever `config` says; 0: none */
     struct installing *installing; /* a snapshot is coming in (transfer.c) */
     uint64_t ask_at;               /* when to ask for one again */
     uint64_t resign_at;            /* ... and to say again that it does not lead */

@@ -85,9 +85,7 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
     if (s->leads && paxos_installing(g->px) && !paxos_leader(g->px))
         g->leader_hint = node; /* of an idle group: nobody else would tell it whom to ask */
     if (g->led_beyond == node) g->led_beyond = 0;
-    if (s->leads && !s->doubted && s->replica != group_replica_on(g, node) &&
-        s->applied > paxos_chosen(g->px))
-        g->led_beyond = node;
+    if (s->leads && !s->doubted && s->applied > paxos_chosen(g->px)) g->led_beyond = node;
     if (!gp) return;
     if (s->replica != gp->replica) { /* another life: what the last one had does not count */
         gp->replica = s->replica;
