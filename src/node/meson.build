@@ -2,8 +2,9 @@
 node_rooms = {
   'wire': ['bulk', 'identity', 'proof', 'value', 'wire'],
   'core': ['budget', 'clock', 'core', 'peer'],
-  'seat': ['agree', 'check', 'cut_leader', 'era', 'expire', 'flush', 'group', 'keep', 'keys', 'life', 'members', 'pin', 'rebuild',
-    'run', 'sample', 'scrub', 'trace', 'txn_leader', 'txn_replica'],
+  'seat': ['agree', 'cut_leader', 'era', 'expire', 'group', 'keep', 'keys', 'life', 'members', 'pin', 'rebuild',
+    'run', 'sample', 'trace', 'txn_leader', 'txn_replica'],
+  'hall': ['check', 'flush', 'hall', 'scrub'],
   'call': ['ahead', 'away', 'call', 'line', 'park', 'request', 'room', 'route', 'spread', 'wait'],
   'coord': ['cut', 'read_ahead', 'session', 'stream', 'txn', 'txn_eval', 'txn_forget', 'txn_list', 'txn_plan', 'txn_recover',
     'txn_status', 'txn_trace'],

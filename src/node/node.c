@@ -136,7 +136,10 @@ static const struct seat_hooks seat_hooks = {.map_row = ring_row_stored,
                                              .log_needed = transfer_floor,
                                              .wake = park_woken,
                                              .txn_ended = request_call_off_locks,
-                                             .job_written = jobs_look};
+                                             .job_written = jobs_written,
+                                             .slots_changed = ring_route,
+                                             .unreadable = node_scrub,
+                                             .look = group_look};
 static const struct call_hooks call_hooks = {
     .keeps = front_keeps, .ends = block_free, .abroad = txn_take_over};
 static const struct fleet_hooks fleet_hooks = {.job_frame = job_on_frame,
@@ -176,7 +179,6 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->spare_requests);
     list_init(&n->remote);
     list_init(&n->wants);
-    list_init(&n->blocked);
     list_init(&n->learns);
     list_init(&n->askers);
     list_init(&n->door.visitors);
@@ -189,7 +191,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->opens);
     list_init(&n->scans);
     list_init(&n->decrees), list_init(&n->undumps);
-    n->txn_at = UINT64_MAX;
+    n->look.ring = node_look;
+    n->deadlines.ring = request_deadlines;
     view_init(&n->view);
     script_init(n);
     locals_init(n);
@@ -290,6 +293,7 @@ void node_free(struct node *n)
     script_deinit(n);
     scrub_free(n);
     auth_deinit(n);
+    alarms_deinit(&n->alarms);
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);
     trace_use(NULL);

@@ -2,8 +2,14 @@
 #ifndef SYNOD_NODE_TURN_H
 #define SYNOD_NODE_TURN_H
 
+#include "base/alarm.h"
+
 #include <stdint.h>
 
 uint64_t node_turn(void *ctx, uint64_t now);
+
+/* What the alarms of a node and of a group ring. */
+void node_look(struct alarm *a);
+void group_look(struct alarm *a);
 
 #endif

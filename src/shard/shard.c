@@ -752,23 +752,18 @@ int64_t shard_expire(struct shard *s, struct view *v,
                      int64_t wall_ms, uint64_t random)
 {
     uint32_t looked = 0;
+    uint64_t next = (uint64_t)wall_ms + 60000;
     if (s->boundary || s->sealed) return 1;
     for (uint16_t slot = s->slot_lo; slot < s->slot_hi; slot++) {
         uint64_t *hint = &s->expiry_hint[slot - s->slot_lo];
-        if (*hint > (uint64_t)wall_ms) continue;
-        if (s->batch.size >= s->batch_max || looked++ >= EXPIRE_SLOTS) return 1;
-        int more = expire_slot(s, v, slot, touch, ctx, wall_ms, random);
-        if (more < 0) return more;
-        if (more > 0) return 1;
+        if (*hint <= (uint64_t)wall_ms) {
+            if (s->batch.size >= s->batch_max || looked++ >= EXPIRE_SLOTS) return 1;
+            int more = expire_slot(s, v, slot, touch, ctx, wall_ms, random);
+            if (more) return more;
+        }
+        if (*hint < next) next = *hint;
     }
-    return 100;
-}
-
-bool shard_expires(const struct shard *s, int64_t before_ms)
-{
-    for (uint16_t slot = 0; slot < s->slot_hi - s->slot_lo; slot++)
-        if (s->expiry_hint[slot] < (uint64_t)before_ms) return true;
-    return false;
+    return (int64_t)next > wall_ms + SHARD_EXPIRE_MS ? (int64_t)next - wall_ms : SHARD_EXPIRE_MS;
 }
 
 /* ---- the rest ---- */

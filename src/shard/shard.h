@@ -181,14 +181,12 @@ void shard_passed(struct shard *s);
 
 /* Deletes what has expired, a bounded number, as effects in the batch. `touch` is given the row
  * that says when (keys.h, 'x' and 'y'), and looks at what it is about, which deletes it; false: not
- * now. Returns ms until it is worth calling again; -1: the view missed, fetch and call again; -2:
- * the engine failed to read. */
+ * now. Returns ms until it is worth calling again, unless keys are written: 1, or SHARD_EXPIRE_MS
+ * at least; -1: the view missed, fetch and call again; -2: the engine failed to read. */
+#define SHARD_EXPIRE_MS 100
 int64_t shard_expire(struct shard *s, struct view *v,
                      bool (*touch)(void *ctx, struct view *v, struct bytes row), void *ctx,
                      int64_t wall_ms, uint64_t random);
-
-/* A key may expire before that time, as far as is known without looking. */
-bool shard_expires(const struct shard *s, int64_t before_ms);
 
 /* ---- flushing ---- */
 bool shard_flush(struct shard *s);        /* starts; false: one runs already, or nothing to flush */

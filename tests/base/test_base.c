@@ -1,5 +1,6 @@
 /* base: numbers, globs, maps, buffers and generators do what their headers say. */
 #include "test.h"
+#include "base/alarm.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/map.h"
@@ -153,3 +154,40 @@ TEST(the_same_seed_gives_the_same_numbers)
 }
 
 TEST_MAIN
+
+struct timed {
+    struct alarm alarm;
+    uint64_t due; /* by the twin; UINT64_MAX: not set */
+    const uint64_t *now;
+};
+
+static void timed_rings(struct alarm *a)
+{
+    struct timed *t = (struct timed *)a;
+    assert_int_equal(t->due, *t->now);
+    t->due = UINT64_MAX;
+}
+
+TEST(alarms_ring_when_a_naive_twin_says)
+{
+    struct timed timed[200];
+    struct alarms all = {0};
+    struct prng random;
+    uint64_t now = 0;
+    prng_init(&random, 1);
+    for (int i = 0; i < 200; i++)
+        timed[i] = (struct timed){{.ring = timed_rings}, UINT64_MAX, &now};
+    for (; now < 50000; now++) {
+        struct timed *t = &timed[prng_below(&random, 200)];
+        uint64_t at = now + prng_below(&random, 1000), next = UINT64_MAX;
+        if (at % 4 == 0)
+            alarm_clear(&all, &t->alarm), t->due = UINT64_MAX;
+        else
+            alarm_set(&all, &t->alarm, at), t->due = at < t->due ? at : t->due;
+        alarms_ring(&all, now, 200);
+        for (int i = 0; i < 200; i++)
+            if (timed[i].due < next) next = timed[i].due;
+        assert_true(next > now && alarms_next(&all) == next);
+    }
+    alarms_deinit(&all);
+}

@@ -1,4 +1,5 @@
 #include "node_asks.h"
+#include "node/work/job_internal.h"
 #include "node/front/front.h"
 
 void asks_ask(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
@@ -24,4 +25,14 @@ uint64_t asks_rows(const struct node *n, uint32_t group)
     uint64_t digest, keys;
     enum engine_result r = space_digest(n->group[group]->shard->space, &digest, &keys);
     return r == ENGINE_FOUND ? keys : UINT64_MAX;
+}
+
+void asks_own_no_jobs(struct node *n)
+{
+    n->jobs->looking = true;
+}
+
+uint64_t asks_next_look(const struct node *n, uint32_t group)
+{
+    return n->group[group]->look.at;
 }

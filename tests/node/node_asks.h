@@ -18,4 +18,8 @@ uint64_t asks_rows(const struct node *n, uint32_t group);
 /* Of a transaction that this node might coordinate. */
 struct txn_id asks_txn_id(const struct node *n, uint64_t seq);
 
+/* In this life: the test plays the owner. */
+void asks_own_no_jobs(struct node *n);
+uint64_t asks_next_look(const struct node *n, uint32_t group);
+
 #endif

@@ -89,6 +89,7 @@ static uint64_t new_job(struct cluster *c, uint32_t node)
     struct job_spec spec;
     struct job_spec_error error;
     struct buf text = {0};
+    for (uint32_t i = 0; i < c->nodes; i++) asks_own_no_jobs(c->member[i].node);
     assert_true(job_spec_submit(words, 3, &spec, &error));
     job_spec_encode(&spec, &text);
     put(&call, BYTES("NEW")), put(&call, BYTES("a")), put(&call, buf_bytes(&text));

@@ -1,6 +1,7 @@
 /* Commands on their way through real nodes in the simulated world: order, waiting, spreading,
  * limits, and what hostile peers may not do. */
 #include "cluster.h"
+#include "node_asks.h"
 
 #include "node/core/clock.h"
 
@@ -1115,3 +1116,22 @@ TEST(keys_are_deleted_by_pattern_in_the_order_of_the_connection)
 }
 
 TEST_MAIN
+
+TEST(an_idle_group_is_hardly_looked_at)
+{
+    struct cluster c;
+    uint32_t looks = 0;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "SET a 1 EX 1000", "+OK\r\n");
+    client_say(k, "BLPOP q 0");
+    cluster_run(&c, 8000);
+    for (int tick = 0; tick < 1000; tick++) {
+        uint64_t next[3];
+        for (int i = 0; i < 3; i++) next[i] = asks_next_look(c.member[i].node, 0);
+        cluster_run(&c, 10);
+        for (int i = 0; i < 3; i++) looks += next[i] != asks_next_look(c.member[i].node, 0);
+    }
+    assert_in_range(looks, 6, 30); /* of 3,000 ticks */
+    cluster_deinit(&c);
+}

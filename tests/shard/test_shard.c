@@ -717,7 +717,8 @@ TEST(active_expiry_after_a_restart_asks_for_what_is_not_in_memory)
     r->now_ms += 20;
     int64_t wait;
     int fetches = 0;
-    while ((wait = shard_expire(r->leader.shard, &r->view, touch, NULL, r->now_ms, 1)) != 100) {
+    while ((wait = shard_expire(r->leader.shard, &r->view, touch, NULL, r->now_ms, 1)) <
+           SHARD_EXPIRE_MS) {
         if (wait >= 0) continue;
         assert_int_equal(wait, -1);
         assert_true(++fetches < 1000);

@@ -59,9 +59,10 @@ bool ahead_write(struct request *r, struct group *g)
     }
     a->content.bytes = r->args.v[a->argument]; /* they may have been copied meanwhile */
     if (a->content.written == a->content.bytes.size) return true;
-    if (a->position > g->shard->applied || n->now < a->next_at) return false;
+    if (a->position > g->shard->applied || !group_due(g, a->next_at)) return false;
     if (a->others != n->stats.evaluated && a->next_at < a->sent_at) {
         a->next_at = n->now + (n->now - a->sent_at); /* others' turn at the disk */
+        group_look_at(g, a->next_at);
         return false;
     }
 

@@ -237,7 +237,7 @@ static void done(void *ctx)
     }
     if (a->barred) {
         away_free(r);
-        group_retry(g); /* again */
+        group_signal(g, CAUSE_ANY); /* again */
         return;
     }
     if (a->view.refused == VIEW_REPLY_TOO_LARGE && a->room < REPLY_MAX) {
@@ -254,7 +254,7 @@ static void done(void *ctx)
             seat_reply_refused(&out, &a->view, 0);
     } else if (!expired(a)) {
         away_free(r);
-        group_retry(g); /* again */
+        group_signal(g, CAUSE_ANY); /* again */
         return;
     }
     r->hold = a->hold;

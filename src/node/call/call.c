@@ -24,7 +24,7 @@ static struct request *request_of(struct node *n, const struct call *c)
     r->traced = c->report != NULL;
     r->report = c->report;
     r->upto = c->upto;
-    if (c->within) r->deadline = n->now + c->within;
+    if (c->within) request_until(r, n->now + c->within);
     return r;
 }
 

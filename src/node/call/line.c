@@ -87,6 +87,7 @@ static struct answer *answer_add(struct client *c)
         c->answer_capacity = capacity;
     }
     if (c->answer_count == 0) list_push(&c->node->waiting, &c->waiting);
+    c->node->advanced = true;
     return &c->answers[(c->answer_head + c->answer_count++) & (c->answer_capacity - 1)];
 }
 
@@ -140,7 +141,6 @@ void client_tell(struct client *c, struct bytes push)
     *answer_add(c) =
         (struct answer){.hold = HOLD_NONE, .size = (uint32_t)push.size, .began = c->node->now};
     c->pushes_after = c->answer_seq + c->answer_count;
-    c->node->advanced = true;
 }
 
 /* By those that came before, so that most replies fit. */
@@ -205,7 +205,7 @@ void client_rescue(struct client *c)
             struct request *r = a->request = request_for(c, i);
             request_take(r, a->ran, &words, a->version);
             buf_append(&r->reply, c->held.data + held_at, a->size);
-            r->deadline = a->began + REQUEST_DEADLINE;
+            request_until(r, a->began + REQUEST_DEADLINE);
             if (!MUTANT(MUTANT_DB_RESENT)) r->db = a->db;
             r->ticket = a->ticket;
             r->group = a->hold.group;

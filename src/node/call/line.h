@@ -2,7 +2,7 @@
 #ifndef SYNOD_NODE_CALL_LINE_H
 #define SYNOD_NODE_CALL_LINE_H
 
-#include "node/seat/seat.h"
+#include "node/hall/hall.h"
 #include "redis/resp.h"
 
 struct answer { /* one a command, in order */

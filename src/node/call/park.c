@@ -61,7 +61,7 @@ void park_end(struct request *r)
     waits_drop(&g->waits, r->waiter);
     r->waiter = NULL;
     request_wait(r, g);
-    group_retry(g);
+    group_signal(g, CAUSE_ANY);
 }
 
 void park_woken(void *ctx, void *who)

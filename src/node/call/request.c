@@ -25,11 +25,12 @@
 
 #define MISSES_MAX                                                                                 \
     12 /* then the reactor itself reads: a value larger than every cache would miss for ever */
-#define FETCH_KEYS     1024u
-#define BARRED_SPARE   (1000 * MS)
-#define DEADLINES_REST 1000u /* ns, for each request: a look takes a few per cent of that */
-#define SPARES_MAX     1024u /* requests that ended serve again: forwarding allocates nothing, */
-#define SPARE_BYTES    1024u /* as long as arguments and reply are no larger than this */
+#define FETCH_KEYS      1024u
+#define BARRED_SPARE    (1000 * MS)
+#define DEADLINES_EVERY (250 * MS) /* at least: time may stand still for one */
+#define DEADLINES_REST  1000u      /* ns, for each request: a look takes a few per cent of that */
+#define SPARES_MAX      1024u /* requests that ended serve again: forwarding allocates nothing, */
+#define SPARE_BYTES     1024u /* as long as arguments and reply are no larger than this */
 
 /* ---- making and ending ---- */
 
@@ -56,6 +57,16 @@ struct request *request_new(struct node *n)
     return r;
 }
 
+void request_until(struct request *r, uint64_t deadline)
+{
+    struct node *n = r->node;
+    uint64_t at = deadline < n->now + DEADLINES_EVERY ? deadline + 1 : n->now + DEADLINES_EVERY;
+    r->deadline = deadline;
+    if (!n->deadlines.place) n->deadlines_at = n->now;
+    if (!n->deadlines.place || at < n->deadlines.at)
+        alarm_set(&n->alarms, &n->deadlines, node_tick(n, at));
+}
+
 void request_rests(struct request *r, bool rests)
 {
     struct node *n = r->node;
@@ -64,6 +75,7 @@ void request_rests(struct request *r, bool rests)
     n->request_count += rests ? -1u : 1u;
     list_remove(&r->all);
     list_push(rests ? &n->resting : &n->requests, &r->all);
+    if (!rests) request_until(r, r->deadline);
 }
 
 static size_t args_size(const struct cmd_args *a)
@@ -93,7 +105,7 @@ void request_take(struct request *r, const struct command *cmd, const struct cmd
     r->command = cmd;
     r->version = version;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    r->deadline = r->node->now + REQUEST_DEADLINE;
+    request_until(r, r->node->now + REQUEST_DEADLINE);
     if (r->client) client_hold_bytes(r->client, r, array + size);
 }
 
@@ -173,10 +185,11 @@ void request_free(struct request *r)
 void request_nudge(struct request *r)
 {
     struct node *n = r->node;
-    if (r->group < n->group_count && !list_empty(&n->group[r->group]->waiting))
-        group_retry(n->group[r->group]);
+    if (r->keeper) return alarm_set(&n->alarms, r->keeper, n->now);
+    if (r->group < n->group_count)
+        group_signal(n->group[r->group], r->gone ? CAUSE_ANY : CAUSE_TURN | CAUSE_READER);
     for (uint32_t g = 0; r->children && g < n->group_count; g++)
-        if (!list_empty(&n->group[g]->waiting)) group_retry(n->group[g]);
+        group_signal(n->group[g], CAUSE_ANY);
 }
 
 /* The client's barrier is gone: the next of its requests that waits becomes it, so that nothing new
@@ -231,10 +244,10 @@ static void wrap_traced(struct request *r)
 {
     struct buf report = {0}, whole = {0};
     if (r->report) {
-        if (r->timeline) trace_report(r->node, r->timeline, r->report);
+        if (r->timeline) trace_report(r->node->group[r->group], r->timeline, r->report);
         return;
     }
-    if (r->timeline) trace_report(r->node, r->timeline, &report);
+    if (r->timeline) trace_report(r->node->group[r->group], r->timeline, &report);
     buf_u32(&whole, (uint32_t)report.size);
     buf_append_bytes(&whole, buf_bytes(&report));
     buf_append_bytes(&whole, buf_bytes(&r->reply));
@@ -404,6 +417,13 @@ static bool locks_sooner(const struct request *r, const struct request *other)
            other->command->kind == CMD_IS_LOCK && txn_start(&r->args) < txn_start(&other->args);
 }
 
+static enum attempt waits_for(struct request *r, struct group *g, enum cause cause)
+{
+    r->cause = (uint8_t)cause;
+    g->awaited |= r->cause;
+    return ATTEMPT_WAITS;
+}
+
 /* Where a request that must wait stands: in its group's list, in order; a LOCK before those of
  * younger transactions, which it would have to end else, once they have what both want. */
 void request_wait(struct request *r, struct group *g)
@@ -415,6 +435,7 @@ void request_wait(struct request *r, struct group *g)
            locks_sooner(r, LIST_OF(before->prev, struct request, link)))
         before = before->prev;
     list_push(before, &r->link);
+    (void)waits_for(r, g, CAUSE_ANY);
     group_busy(g);
 }
 
@@ -423,7 +444,7 @@ void request_start(struct request *r, uint32_t group)
 {
     r->group = group;
     request_wait(r, r->node->group[group]);
-    group_retry(r->node->group[group]);
+    group_signal(r->node->group[group], CAUSE_ANY);
 }
 
 /* Something of its client that came later was done, or may be, in the group that it was for. */
@@ -466,13 +487,14 @@ void request_evaluated(struct request *r)
     list_remove(&r->link);
     list_push(&n->remote, &r->link);
     r->state = REQUEST_RUNNING;
+    n->advanced = true;
 }
 
 /* In a later step: its arguments may still be those of a frame (request_remote). */
 static enum attempt goes_away(struct request *r, struct group *g)
 {
     r->lengthy = true;
-    group_retry(g);
+    group_signal(g, CAUSE_ANY);
     return ATTEMPT_WAITS;
 }
 
@@ -480,7 +502,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
     r->barred = false;
-    if (!group_begins(g) && !txn_answers_sealed(g, r->command)) return ATTEMPT_WAITS;
+    if (!group_begins(g) && !txn_answers_sealed(g, r->command))
+        return waits_for(r, g, CAUSE_LEADER);
     if (seat_refuses_full(n, r->command, &r->args)) {
         n->stats.refused_full++;
         request_error(r, TEXT_FULL);
@@ -492,15 +515,17 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return ATTEMPT_OVER;
     }
     if (!group_has_slots_of(g, r)) {
-        if (!r->origin) return ATTEMPT_WAITS; /* for the map to say where it is now */
+        if (!r->origin)
+            return waits_for(r, g, CAUSE_LEADER); /* for the map to say where it is now */
         request_status(r, WIRE_NOT_DONE);
         return ATTEMPT_OVER;
     }
-    if (r->writes && !group_can_write(g)) return ATTEMPT_WAITS;
+    if (r->writes && !group_can_write(g)) return waits_for(r, g, CAUSE_APPLIED);
     if (!txn_may_run(g, r->command, &r->args, r->came)) {
         r->barred = !txn_is(r->command);
-        return ATTEMPT_WAITS;
+        return waits_for(r, g, CAUSE_LOCK);
     }
+    (void)waits_for(r, g, r->wait_replicas ? CAUSE_REPLICAS : CAUSE_APPLIED);
     if (r->wait_replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!ahead_write(r, g)) return ATTEMPT_WAITS;
     if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
@@ -517,7 +542,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         request_fetch(r, g);
         return ATTEMPT_WAITS;
     case RAN_LONG: return goes_away(r, g);
-    case RAN_LOCKED: r->barred = true; return ATTEMPT_WAITS;
+    case RAN_LOCKED: r->barred = true; return waits_for(r, g, CAUSE_LOCK);
     case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
     case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
     case RAN_LATER: return ATTEMPT_WAITS;
@@ -549,7 +574,7 @@ static void request_fetched(void *ctx, struct space_fetch *f)
         request_free(r);
         return;
     }
-    group_retry(n->group[r->group]);
+    group_signal(n->group[r->group], CAUSE_ANY);
 }
 
 /* ---- forwarding ---- */
@@ -685,33 +710,66 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     const struct request *asked = r->parent ? r->parent : r;
-    if (asked->client && request_follows(asked->client, asked)) return;
+    if (asked->client && request_follows(asked->client, asked))
+        return (void)waits_for(r, g, CAUSE_TURN);
     if (r->parent) r->parent->begun = true;
     if (r->client && r->sent && !regains_its_turn(r)) {
         request_status(r, WIRE_NOT_DONE);
         return;
     }
     if (group_serves(g)) {
-        bool begins = group_begins(g) || txn_answers_sealed(g, r->command);
-        if (!begins || (r->writes && !group_can_write(g)))
-            return; /* cheaper than the next question */
-        if (!r->large && (!r->client || client_takes(r->client, r))) (void)request_evaluate(r, g);
+        bool unread = r->large || (r->client && !client_takes(r->client, r));
+        (void)(unread ? waits_for(r, g, CAUSE_READER) : request_evaluate(r, g));
         return;
     }
     if (r->origin) {
         request_status(r, WIRE_NOT_DONE);
         return;
     }
-    if (request_forward(r, g)) r->sent = true;
+    if (request_forward(r, g)) {
+        r->sent = true;
+        return;
+    }
+    (void)waits_for(r, g, CAUSE_LEADER);
+    const struct peer *leader = g->node->peers[group_leader_node(g)];
+    if (leader && leader->out_ready) group_busy(g); /* the way there is full */
 }
 
 void request_retry_group(struct group *g)
 {
     struct list *before = &g->waiting;
+    uint8_t over = g->signalled;
+    g->signalled = 0;
     for (struct list *l; (l = before->next) != &g->waiting;) {
-        request_try(LIST_OF(l, struct request, link), g);
+        struct request *r = LIST_OF(l, struct request, link);
+        if (r->cause & (over | g->signalled)) request_try(r, g);
         if (g->node->dead) return;
         if (before->next == l) before = l; /* else what came behind it has its place */
+    }
+    if (list_empty(&g->waiting)) g->awaited = 0;
+}
+
+/* Of causes that lie outside of the group: the end of any other is an event of its own. */
+static bool has_cause(const struct request *r, struct group *g)
+{
+    const struct request *asked = r->parent ? r->parent : r;
+    if (r->cause == CAUSE_TURN) return asked->client && request_follows(asked->client, asked);
+    if (r->cause == CAUSE_LEADER)
+        return group_serves(g) || !peer_out(g->node, group_leader_node(g));
+    if (r->cause == CAUSE_LOCK)
+        return g->locks.owners || g->alone_at || g->look.at <= g->quiet_until + TICK;
+    return r->cause != CAUSE_ANY;
+}
+
+void requests_check(struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        for (struct list *l = g->waiting.next; l != &g->waiting && !g->busy; l = l->next) {
+            const struct request *r = LIST_OF(l, struct request, link);
+            ASSERT(r->cause & g->awaited);
+            ASSERT(r->state != REQUEST_WAITING || r->cause & g->signalled || has_cause(r, g));
+        }
     }
 }
 
@@ -750,18 +808,18 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     r->db = w->db;
     r->ticket = w->ticket;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    r->deadline = n->now + REQUEST_DEADLINE;
+    request_until(r, n->now + REQUEST_DEADLINE);
     r->traced = w->traced;
     int32_t slot = route_slot(n, cmd, &w->args);
     r->keyed = slot >= 0 || w->slot_hi;
     r->slot = slot >= 0 ? (uint16_t)slot : w->slot_lo;
     r->slot_hi = slot >= 0 ? 0 : w->slot_hi;
     if (waits) r->wait_replicas = wait_count(g, wait);
-    if (waits) r->deadline = wait_deadline(n, timeout);
+    if (waits) request_until(r, wait_deadline(n, timeout));
     r->room = w->room < REPLY_MAX ? (size_t)w->room : REPLY_MAX;
     if (!order_follows(r)) {
         request_wait(r, g);
-        bool in_turn = cmd->kind != CMD_IS_LOCK || !g->retry_waiting;
+        bool in_turn = cmd->kind != CMD_IS_LOCK || !(g->signalled & CAUSE_LOCK);
         if (in_turn && request_evaluate(r, g) == ATTEMPT_OVER) return;
         order_waits(r);
     }
@@ -797,7 +855,7 @@ void request_release_remote(struct node *n)
     for (struct list *l = n->remote.next; l != &n->remote; l = next) {
         next = l->next;
         struct request *r = LIST_OF(l, struct request, link);
-        enum hold_state state = group_hold_state(n, &r->hold);
+        enum hold_state state = hold_state(n, &r->hold);
         if (state == HOLD_WAIT) continue;
         remote_ready(r, state);
     }
@@ -926,16 +984,20 @@ static bool time_stands_still(const struct request *r)
     return r->origin ? r->large || r->follows : c && client_lags(c);
 }
 
-void request_deadlines(struct node *n)
+/* Nearly all end long before their time, so they share one alarm. */
+void request_deadlines(struct alarm *node_deadlines)
 {
-    uint64_t passed = n->now - n->deadlines_at;
+    struct node *n = LIST_OF(node_deadlines, struct node, deadlines);
+    uint64_t before = n->deadlines_at, soonest = before + n->request_count * DEADLINES_REST;
     struct list *next;
-    if (passed < n->request_count * DEADLINES_REST) return;
+    if (n->now < soonest) return alarm_set(&n->alarms, &n->deadlines, soonest);
     n->deadlines_at = n->now;
     for (struct list *l = n->requests.next; l != &n->requests; l = next) {
         next = l->next;
         struct request *r = LIST_OF(l, struct request, all);
-        if (time_stands_still(r) && r->deadline < UINT64_MAX - passed) r->deadline += passed;
+        uint64_t passed = n->now - (r->came > before && r->came <= n->now ? r->came : before);
+        bool still = time_stands_still(r) && r->deadline < UINT64_MAX - passed;
+        request_until(r, r->deadline + (still ? passed : 0));
         if (is_barred(r))
             request_error(r, TEXT_LOCKED);
         else if (n->now > r->deadline)
@@ -956,7 +1018,10 @@ void request_client_gone(struct node *n, struct client *c)
         bool unread = r->state == REQUEST_FORWARDED && !r->writes;
         bool idle =
             r->state == REQUEST_DONE || r->state == REQUEST_WAITING || (r->blocked && r->rests);
-        if (idle || unread) request_free(r);
+        if (idle || unread)
+            request_free(r);
+        else
+            request_nudge(r);
     }
 }
 

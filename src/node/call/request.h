@@ -28,6 +28,7 @@ struct request {
     uint8_t version; /* RESP */
     uint8_t db;      /* that it begins in */
     uint32_t ticket; /* of who asks (redis/users.h) */
+    uint8_t cause;   /* WAITING: for what (enum cause) */
     bool writes;
     bool gone;    /* the asker is gone: drop the reply */
     bool sent;    /* others of its client may have been done since: it was forwarded, or kept */
@@ -77,6 +78,9 @@ struct request {
     uint64_t items;
     uint64_t place; /* SCAN: where it goes on */
 
+    struct alarm *keeper; /* of who carries it out: rung when its turn may have come, or its client
+                             has gone; or NULL */
+
     struct space_fetch fetch;
     bool lengthy;        /* a read that takes long: it is done off the reactor */
     struct away *away;   /* ... and as far as that is; NULL: not begun (away.c) */
@@ -124,9 +128,11 @@ void request_replied(struct peer *p, const struct wire_reply *w);
 void request_peer_lost(struct peer *p);
 void request_conn_lost(struct node *n,
                        struct io_conn *conn); /* a peer's connection that awaited replies */
-void request_retry_group(struct group *g);    /* leader changed, or there is room again */
+void request_retry_group(struct group *g);    /* those whose cause was signalled */
+void requests_check(struct node *n);          /* none waits without a cause */
 void request_release_remote(struct node *n);
-void request_deadlines(struct node *n);
+void request_until(struct request *r, uint64_t deadline);
+void request_deadlines(struct alarm *node_deadlines);
 void request_client_gone(struct node *n, struct client *c);
 void request_free(struct request *r);
 void request_free_all(struct node *n);
@@ -160,8 +166,8 @@ void request_notices(struct request *r, struct bytes notices);
 void request_done(struct request *r);
 /* Its reply is there, and leaves when its hold is fulfilled. */
 void request_evaluated(struct request *r);
-/* Puts it at the end of the group's waiting list, which is looked at in each slow turn, and by
- * group_retry. */
+/* Puts it at the end of the group's waiting list, to be tried within a tick; by request_start, in
+ * this turn. */
 void request_wait(struct request *r, struct group *g);
 void request_start(struct request *r, uint32_t group); /* ... and has it looked at now */
 /* Fetches what the view just missed, then tries again. It stays in the waiting list. */

@@ -96,7 +96,7 @@ void room_lacks(struct request *r)
     r->wanted = n->reply_wanted;
     if (!r->origin_conn) { /* nobody will ever allow it */
         r->gone = true;
-        group_retry(n->group[r->group]);
+        group_signal(n->group[r->group], CAUSE_ANY);
         return;
     }
     buf_u64(&size, r->wanted);
@@ -134,7 +134,7 @@ void room_told(struct peer *p, const struct wire_command *w)
         for (struct list *l = r->behind.next; !w->id && l != &r->behind; l = l->next)
             forget_reader(LIST_OF(l, struct request, link));
     }
-    group_retry(n->group[r->group]);
+    group_signal(n->group[r->group], CAUSE_ANY);
 }
 
 /* ---- order ---- */
@@ -174,7 +174,8 @@ void order_passes(struct request *r)
     struct request *next = LIST_OF(link, struct request, link);
     list_join(&next->behind, &r->behind);
     next->follows = false;
+    next->cause = n->group[r->group]->awaited = CAUSE_ANY;
     order_waits(next);
     list_push_front(list_empty(&r->link) ? n->group[r->group]->waiting.prev : &r->link, link);
-    group_retry(n->group[r->group]);
+    group_signal(n->group[r->group], CAUSE_ANY);
 }

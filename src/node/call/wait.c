@@ -16,7 +16,7 @@ void request_wait_answer(struct request *r, uint32_t have)
 }
 
 /* WAIT: counts the other replicas with data that have on disk all that was evaluated when it was
- * first looked at, which is what is proposed and the open batch. Tried again with every slow tick.
+ * first looked at, which is what is proposed and the open batch.
  */
 enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
 {
@@ -95,7 +95,7 @@ struct request *request_wait_replicas(struct client *c, const struct command *cm
     (void)bytes_to_i64(a->v[1], &asked);
     struct request *r = request_parent(c, cmd, a);
     r->wait_replicas = wait_count(n->group[0], asked);
-    r->deadline = wait_deadline(n, (int64_t)timeout_ms);
+    request_until(r, wait_deadline(n, (int64_t)timeout_ms));
     r->sum = n->group[0]->config.count ? n->group[0]->config.count - 1 : 0;
     for (uint32_t g = 0; g < n->group_count; g++) {
         bool written = g / 64 < c->written_words && c->written[g / 64] >> g % 64 & 1;
@@ -103,7 +103,7 @@ struct request *request_wait_replicas(struct client *c, const struct command *cm
         if (!written && (g > 0 || c->written)) continue; /* nothing written: any group will do */
         struct request *child = spread_child(r, g, 0, 0);
         child->wait_replicas = r->wait_replicas;
-        child->deadline = r->deadline;
+        request_until(child, r->deadline);
     }
     mem_free(c->written);
     c->written = NULL;

@@ -14,7 +14,7 @@
 /* A cut of the whole database, at its coordinator. Answers r, whose end is its own, with the
  * snapshot's name. job: that has it made for itself; 0: a user. */
 void cut_begin(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job);
-void cuts_slow(struct node *n);
+void cuts_look(struct node *n);
 void cuts_free_all(struct node *n);
 /* Every group lets go of what it keeps for the snapshot, as far as it can be reached: else that
  * goes when its time is over. */
@@ -36,7 +36,7 @@ void session_free(struct client *c); /* rolls back, if there is something */
 #define SESSION_MS_MAX 3600000       /* of node->begin_ms_max */
 
 /* ---- stream.c ---- */
-void opens_slow(struct node *n);
+void opens_look(struct node *n);
 void opens_free(struct node *n);
 
 /* ---- txn.c ---- */
@@ -49,7 +49,6 @@ void txn_run(struct node *n, const struct call *c);
 void txn_take_over(struct request *r);
 /* Those whose scripts wait end, and nothing of them is done. Returns how many. */
 uint32_t txn_kill_scripts(struct node *n);
-void txn_turn(struct node *n);
 void txn_free_all(struct node *n);
 
 /* ---- txn_forget.c ---- */
@@ -59,7 +58,7 @@ void txn_forget_free(struct node *n);
 void txn_list(struct node *n, struct reply *out); /* TXN LIST (txn_list.c) */
 
 /* ---- txn_recover.c ---- */
-void txn_slow(struct group *g);
+void txn_look(struct group *g);
 /* One that has something here: prepared, and its coordinator is gone or does not go on? */
 bool txn_is_in_doubt(struct group *g, const struct lock_owner *o);
 /* Its node is not there any more, or has been started anew. */

@@ -254,6 +254,7 @@ static void is_void(struct cutting *c)
     c->tries++;
     n->stats.cuts_void++;
     c->try_at = n->now + wait + prng_below(&n->random, wait);
+    node_look_at(n, c->try_at);
 }
 
 static void on_effect(void *ctx, const struct cut_effect *fx)
@@ -320,6 +321,7 @@ static void attempt(struct cutting *c)
     do c->cut = io_random(n->io);
     while (!c->cut);
     c->late_at = n->now + ATTEMPT_MAX;
+    node_look_at(n, c->late_at);
     c->runs = true;
     cut_init(&c->machine, c->state, c->count);
     cut_step(&c->machine, CUT_EV_BEGIN, 0, on_effect, c);
@@ -341,10 +343,10 @@ static void look(struct cutting *c)
 {
     struct node *n = c->node;
     if (c->over) return;
-    if (c->runs && n->now >= c->late_at) {
+    if (c->runs && node_due(n, c->late_at)) {
         keep_why(c, BYTES("its time was over"));
         cut_step(&c->machine, CUT_EV_LATE, 0, on_effect, c);
-    } else if (c->try_at && !c->runs && n->now >= c->try_at) {
+    } else if (c->try_at && !c->runs && node_due(n, c->try_at)) {
         c->try_at = 0;
         if (n->now >= c->deadline || c->r->gone || (c->r->client && c->r->client->conn->ended))
             give_up(c);
@@ -353,7 +355,7 @@ static void look(struct cutting *c)
     }
 }
 
-void cuts_slow(struct node *n)
+void cuts_look(struct node *n)
 {
     struct list *next;
     for (struct list *l = n->cuts.next; l != &n->cuts; l = next) {

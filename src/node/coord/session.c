@@ -180,7 +180,7 @@ static struct request *session_request(struct client *c, const struct command *c
     struct transaction *t = c->session->t;
     struct request *r = request_parent(c, cmd, a);
     r->children = 1; /* it has its own end */
-    t->r = r;
+    transaction_take(t, r);
     t->waits = true;
     t->wait_until = c->node->now + REQUEST_DEADLINE;
     return r;
@@ -191,7 +191,7 @@ static void ask_again(struct transaction *t);
 void session_look(struct transaction *t)
 {
     struct node *n = t->node;
-    if (t->waits && t->r && !(t->r->client && request_follows(t->r->client, t->r))) {
+    if (t->waits && t->r && !transaction_follows(t)) {
         t->waits = false;
         t->r->begun = true;
         command_start(t);
@@ -199,7 +199,6 @@ void session_look(struct transaction *t)
         t->ask_at = n->now + ASK_EVERY;
         ask_again(t);
     }
-    if (!t->over && t->ask_at < n->txn_at) n->txn_at = t->ask_at;
 }
 
 bool session_reads_only(const struct client *c)

@@ -116,7 +116,7 @@ static void open_look(struct snapshot_stream *s)
     } else if (settles(s->pin)) {
         list_remove(&s->link);
         s->done(s->ctx, s, NULL);
-    } else if (s->node->now > s->deadline) {
+    } else if (node_due(s->node, s->deadline)) {
         open_failed(s, "TRYAGAIN this replica cannot write its memory to its store at the moment; "
                        "ask another one, or try again");
     }
@@ -153,7 +153,7 @@ void snapshot_close(struct snapshot_stream *s)
     stream_free(s);
 }
 
-void opens_slow(struct node *n)
+void opens_look(struct node *n)
 {
     struct list *next;
     for (struct list *l = n->opens.next; l != &n->opens; l = next) {

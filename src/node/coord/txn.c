@@ -33,6 +33,8 @@ static void transaction_free(struct transaction *t)
     }
     list_remove(&t->link);
     if (t->trace) txn_trace_end(t);
+    if (t->r) t->r->keeper = NULL;
+    alarm_clear(&t->node->alarms, &t->look);
     rows_free(t->rows);
     buf_deinit(&t->notices);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
@@ -48,10 +50,28 @@ static void transaction_free(struct transaction *t)
     mem_free(t);
 }
 
-void txn_look_at(struct node *n, uint64_t at)
+void transaction_look_at(struct transaction *t, uint64_t at)
 {
-    if (at < n->txn_at) n->txn_at = at;
+    alarm_set(&t->node->alarms, &t->look, at);
 }
+
+void transaction_take(struct transaction *t, struct request *r)
+{
+    t->r = r;
+    if (r) r->keeper = &t->look;
+    transaction_look_at(t, t->node->now);
+}
+
+bool transaction_follows(struct transaction *t)
+{
+    const struct client *c = t->r->client;
+    bool follows = c && request_follows(c, t->r);
+    if (follows && c->barrier != t->r)
+        transaction_look_at(t, t->node->now + TICK); /* nobody nudges it */
+    return follows;
+}
+
+static void look(struct alarm *a);
 
 void transaction_end_if_over(struct transaction *t)
 {
@@ -62,7 +82,8 @@ struct transaction *transaction_new(struct node *n, struct request *r)
 {
     struct transaction *t = mem_zalloc(sizeof *t);
     t->node = n;
-    t->r = r;
+    t->look.ring = look;
+    transaction_take(t, r);
     t->id = new_id(n);
     t->began_at = n->now;
     t->rows = rows_new();
@@ -279,6 +300,8 @@ void transaction_answer(struct transaction *t)
     struct request *r = t->r;
     t->r = NULL;
     t->wait_until = 0;
+    r->keeper = NULL;
+    if (t->view) transaction_look_at(t, t->ask_at);
     buf_clear(&r->reply);
     buf_append_bytes(&r->reply, buf_bytes(&t->reply));
     if (t->trace) {
@@ -314,7 +337,6 @@ static struct transaction *try_again(struct transaction *t)
     next->tries = t->tries + 1;
     next->nil = t->nil;
     next->begin_at = n->now + prng_below(&n->random, wait * MS) + 1;
-    txn_look_at(n, next->begin_at);
     return next;
 }
 
@@ -422,12 +444,15 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
         transaction_evaluate(t);
         break;
     case TXN_FX_ANSWER: on_answered(t, fx->outcome); break;
-    case TXN_FX_OVER: t->over = true; break;
+    case TXN_FX_OVER:
+        t->over = true;
+        transaction_look_at(t, t->node->now);
+        break;
     case TXN_FX_FORGET: txn_forget_later(t->node, t->part[fx->part].group, t->id); break;
     case TXN_FX_AGAIN:
         t->part[fx->part].again = true;
         t->again_at = t->node->now + AGAIN_AFTER;
-        txn_look_at(t->node, t->again_at);
+        transaction_look_at(t, t->again_at);
         break;
     default:
         t->part[fx->part].asked = fx->type;
@@ -468,16 +493,17 @@ static void begin(struct transaction *t)
     }
 }
 
-static void look(struct transaction *t)
+static void look(struct alarm *a)
 {
+    struct transaction *t = LIST_OF(a, struct transaction, look);
     struct node *n = t->node;
+    if (t->trace) txn_trace_look(t);
     /* Who hung up before anything was prepared will not hear of it: others may have the keys. */
     bool early = t->machine.phase <= TXN_HOLDING;
     bool late = n->now > t->deadline || (t->wait_until && n->now > t->wait_until) ||
                 (early && t->r && t->r->gone);
     if (!t->begun) {
-        bool follows = t->r->client && request_follows(t->r->client, t->r);
-        if (n->now >= t->begin_at && !follows) begin(t);
+        if (n->now >= t->begin_at && !transaction_follows(t)) begin(t);
     } else if (late && !t->over && (early || t->again_at || t->machine.phase == TXN_VOTING)) {
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     } else if (t->again_at && n->now >= t->again_at) {
@@ -485,22 +511,11 @@ static void look(struct transaction *t)
     } else if (t->view) {
         session_look(t);
     }
+    const uint64_t times[] = {t->begin_at, t->again_at, t->deadline + 1, t->wait_until + 1,
+                              t->ask_at};
+    for (size_t i = 0; i < sizeof times / sizeof *times; i++)
+        if (times[i] > n->now) transaction_look_at(t, times[i]);
     transaction_end_if_over(t);
-}
-
-void txn_turn(struct node *n)
-{
-    struct list *next;
-    n->txn_at = UINT64_MAX;
-    txn_forget_turn(n);
-    for (struct list *l = n->txns.next; l != &n->txns; l = next) {
-        struct transaction *t = LIST_OF(l, struct transaction, link);
-        next = l->next;
-        if (!t->begun && t->begin_at > n->now) txn_look_at(n, t->begin_at);
-        if (t->again_at > n->now) txn_look_at(n, t->again_at);
-        if (t->trace) txn_trace_look(t);
-        look(t);
-    }
 }
 
 /* Later than whatever this node has heard of: clocks may differ by hours, and a node whose clock is
@@ -532,7 +547,6 @@ void txn_begin(struct client *c, const struct command *cmd, const struct cmd_arg
 void txn_run(struct node *n, const struct call *c)
 {
     begin_with(call_own(n, c), false);
-    txn_look_at(n, n->now);
 }
 
 void txn_take_over(struct request *r)
@@ -548,7 +562,6 @@ void txn_take_over(struct request *r)
     r->sent = false;
     if (r->client && !r->client->barrier) r->client->barrier = r;
     begin_with(r, traced);
-    txn_look_at(r->node, r->node->now);
 }
 
 uint32_t txn_kill_scripts(struct node *n)
@@ -578,6 +591,8 @@ void txn_free_all(struct node *n)
         next = l->next;
         struct transaction *t = LIST_OF(l, struct transaction, link);
         t->over = true;
+        if (t->r) t->r->keeper = NULL;
+        t->r = NULL;
         if (t->session) session_ended(t->session, "CLUSTERDOWN the node stops");
         if (t->trace) txn_trace_drop(t);
         transaction_end_if_over(t);

@@ -35,6 +35,7 @@ struct part {
 struct transaction {
     struct list link; /* node->txns */
     struct node *node;
+    struct alarm look;
     struct request *r; /* NULL: it was answered, or another try has it */
     struct txn_id id;
     uint64_t start, began_at, deadline, begin_at, again_at;
@@ -110,12 +111,15 @@ void transaction_retry(struct transaction *t);
 /* `reply` is what the client is told of its command. */
 void transaction_answer(struct transaction *t);
 
-/* Transactions are looked at again then, at the latest. */
-void txn_look_at(struct node *n, uint64_t at);
+/* It is looked at then, at the latest. */
+void transaction_look_at(struct transaction *t, uint64_t at);
+/* It carries this request out from now on. */
+void transaction_take(struct transaction *t, struct request *r);
+/* Must its request wait for others of its client? Then it is looked at again. */
+bool transaction_follows(struct transaction *t);
 
 /* txn_forget.c */
 void txn_forget_later(struct node *n, uint32_t group, struct txn_id id);
-void txn_forget_turn(struct node *n);
 
 /* session.c: whose it is. */
 const struct client *session_client(const struct session *s);

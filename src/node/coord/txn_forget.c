@@ -11,7 +11,8 @@
 struct forgets {
     struct buf *ids; /* by group */
     uint32_t groups;
-    uint64_t at; /* 0: nothing is to be forgotten */
+    struct node *node;
+    struct alarm alarm;
 };
 
 static void tell(struct node *n, uint32_t group)
@@ -23,9 +24,18 @@ static void tell(struct node *n, uint32_t group)
     buf_deinit(&ids);
 }
 
+static void tell_all(struct alarm *a)
+{
+    struct forgets *f = LIST_OF(a, struct forgets, alarm);
+    for (uint32_t i = 0; i < f->groups; i++)
+        if (f->ids[i].size) tell(f->node, i);
+}
+
 void txn_forget_later(struct node *n, uint32_t group, struct txn_id id)
 {
-    if (!n->forgets) n->forgets = mem_zalloc(sizeof *n->forgets);
+    if (!n->forgets)
+        n->forgets =
+            mem_dup(&(struct forgets){.node = n, .alarm.ring = tell_all}, sizeof *n->forgets);
     struct forgets *f = n->forgets;
     if (group >= f->groups) {
         uint32_t groups = group + 64;
@@ -34,27 +44,15 @@ void txn_forget_later(struct node *n, uint32_t group, struct txn_id id)
         f->groups = groups;
     }
     txn_put_id(&f->ids[group], id);
-    if (!f->at) f->at = n->now + FORGET_AFTER;
+    alarm_set(&n->alarms, &f->alarm, n->now + FORGET_AFTER);
     if (f->ids[group].size >= FORGET_BYTES) tell(n, group);
-}
-
-void txn_forget_turn(struct node *n)
-{
-    struct forgets *f = n->forgets;
-    if (!f || !f->at) return;
-    if (n->now >= f->at) {
-        f->at = 0;
-        for (uint32_t i = 0; i < f->groups; i++)
-            if (f->ids[i].size) tell(n, i);
-    }
-    if (f->at) txn_look_at(n, f->at);
 }
 
 void txn_forget_free(struct node *n)
 {
     struct forgets *f = n->forgets;
     for (uint32_t i = 0; f && i < f->groups; i++) buf_deinit(&f->ids[i]);
-    if (f) mem_free(f->ids);
+    if (f) mem_free(f->ids), alarm_clear(&n->alarms, &f->alarm);
     mem_free(f);
     n->forgets = NULL;
 }

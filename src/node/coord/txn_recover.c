@@ -211,17 +211,18 @@ static void sweep(struct group *g, struct lock_owner *o)
         ask(g->node, g->id, "synod|prepared", o->id, -1, decided, e);
 }
 
-static void owner_slow(struct group *g, struct lock_owner *o)
+static void owner_look(struct group *g, struct lock_owner *o)
 {
     struct node *n = g->node;
     uint64_t age = n->now - o->at;
-    if (age < GONE_AFTER) return;
+    if (!group_due(g, o->at + GONE_AFTER)) return;
+    group_look_at(g, n->now + 5 * TICK);
     bool gone = txn_coordinator_gone(n, o->id);
     switch (o->state) {
     case LOCK_OPEN:
         if (!gone && age < SLOW_AFTER) break;
         locks_drop(&g->locks, o);
-        group_retry(g);
+        group_signal(g, CAUSE_LOCK);
         break;
     case LOCK_PREPARED:
         if (gone || age > DOUBT_AFTER) in_doubt(g, o);
@@ -238,12 +239,12 @@ bool txn_is_in_doubt(struct group *g, const struct lock_owner *o)
                                          txn_age_ms(n, o->start) > (int64_t)(DOUBT_AFTER / MS));
 }
 
-void txn_slow(struct group *g)
+void txn_look(struct group *g)
 {
     struct lock_owner *next;
     if (!g->leading) return;
     for (struct lock_owner *o = g->locks.first; o; o = next) {
         next = o->next;
-        owner_slow(g, o);
+        owner_look(g, o);
     }
 }

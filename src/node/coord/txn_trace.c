@@ -134,8 +134,8 @@ void txn_trace_look(struct transaction *t)
     if (!trace->r) return;
     if (trace->node->now >= trace->until)
         leave(trace);
-    else if (trace->until < trace->node->txn_at)
-        trace->node->txn_at = trace->until;
+    else
+        transaction_look_at(t, trace->until);
 }
 
 void txn_trace_drop(struct transaction *t)
@@ -217,7 +217,7 @@ void txn_trace_answer(struct transaction *t, struct request *r)
     trace->until = trace->node->now + TRACE_WAIT;
     trace->r = r;
     step_here(trace, "ANSWER", text);
-    if (trace->until < trace->node->txn_at) trace->node->txn_at = trace->until;
+    transaction_look_at(t, trace->until);
 }
 
 /* ---- as text ---- */

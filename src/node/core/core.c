@@ -43,6 +43,7 @@ void node_begin(struct node *n)
 {
     n->now = io_now(n->io);
     n->wall_ms = clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io));
+    n->stirred = true;
     io_doing(n->io, "an event", UINT32_MAX);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
 }

@@ -6,6 +6,7 @@
 #ifndef SYNOD_NODE_CORE_CORE_H
 #define SYNOD_NODE_CORE_CORE_H
 
+#include "base/alarm.h"
 #include "base/map.h"
 #include "base/mutant.h"
 #include "base/prng.h"
@@ -16,6 +17,7 @@
 #include "store/log.h"
 
 #define MS          1000000ull /* ns */
+#define TICK        (10 * MS)  /* how exactly a node and its groups keep their times */
 #define MEMORY_FULL 8          /* times memory_bytes: then writes wait for flushing */
 
 struct node {
@@ -45,13 +47,8 @@ struct node {
 
     struct group **group; /* [id]; none is NULL below group_count */
     struct group *awake;  /* those with something to do at the end of this turn */
-    struct group
-        *busy; /* those that were touched since the last slow turn, or wait for something */
-    uint32_t slow_next; /* the idle ones are looked at in turn, from this one on; */
-    uint32_t slow_all;  /* so many of them even if they rest */
-    uint64_t rested_at; /* when those at rest were last looked at all the same */
-    struct node_seen seen[NODE_NODES_MAX + 1]; /* [id], at the last slow turn */
-    uint32_t campaigning, campaigns_begun;     /* groups that do; in this slow turn */
+    struct node_seen seen[NODE_NODES_MAX + 1]; /* [id], at the last look */
+    uint32_t campaigning, campaigns_begun;     /* groups that do; since the last look */
     uint32_t state_round;                      /* of telling peers how far groups are */
     uint64_t said_keys, said_leads;            /* what the groups add up to, as last told */
     uint32_t group_count, group_capacity;
@@ -83,17 +80,17 @@ struct node {
     struct list clients, waiting; /* waiting: clients with answers */
     uint32_t client_count;
     uint32_t turn_commands; /* of clients, in this turn */
-    uint64_t clients_at;    /* when to look at them again (clients_slow) */
+    uint64_t clients_at;    /* when to look at them again (clients_look) */
     uint64_t client_id, request_id;
     struct map requests_by_id; /* forwarded ones: id -> request */
     struct list wants;         /* ... that wait for room for their replies (room.c) */
-    struct list blocked;       /* clients that wait for keys, by when to look at them (block.c) */
     uint32_t blocked_count;
-    struct map first_of;   /* of peers: asker and group -> the first request that waits */
-    size_t reply_wanted;   /* bytes, of the reply for which there was no room (seat_run) */
-    uint64_t deadlines_at; /* when they were last looked at */
-    struct list requests;  /* all but */
-    struct list resting;   /* ... those without a deadline (block.c) */
+    struct map first_of;    /* of peers: asker and group -> the first request that waits */
+    size_t reply_wanted;    /* bytes, of the reply for which there was no room (seat_run) */
+    struct alarm deadlines; /* of requests: the first of them, */
+    uint64_t deadlines_at;  /* when they were last looked at */
+    struct list requests;   /* all but */
+    struct list resting;    /* ... those without a deadline (block.c) */
     uint32_t request_count;
     struct list spare_requests;
     uint32_t spare_count;
@@ -101,14 +98,18 @@ struct node {
     struct list remote; /* evaluated for peers, hold not yet ready */
     struct buf scratch, scratch2;
 
-    uint64_t now;       /* of this turn, or of the handler under way */
+    uint64_t now;         /* of this turn, or of the handler under way */
+    struct alarms alarms; /* of all that waits for a time */
+    struct alarm look;    /* the node's own (node_due) */
+    uint64_t looked_at;
+    bool stirred;       /* something has happened since the last turn */
     uint64_t turned_at; /* the last turn; only a planted bug looks at it */
     struct clock clock;
     int64_t wall_ms; /* time of day by it */
     struct prng random;
     uint64_t leader_epoch; /* rises whenever any group's leader changes, as far as known here */
     uint64_t eras_ended;   /* leaderships of this node */
-    uint64_t heartbeat_at, state_at, slow_at, beat_at, spread_at, flush_at;
+    uint64_t heartbeat_at, state_at, beat_at, spread_at, flush_at;
     uint64_t applied_bytes, flush_bytes; /* of entries' values; when memory was last looked at */
     bool log_full;                       /* refuse writes that need room */
     bool log_stuck;                      /* nothing can be written at all: accept nothing */
@@ -157,7 +158,6 @@ struct node {
     uint32_t pins;
     struct jobs *jobs; /* that are owned here, and what is asked about jobs (job_internal.h) */
     uint64_t txn_seq;
-    uint64_t txn_at;    /* when one of them is to be looked at again, at the latest */
     uint64_t txn_clock; /* the greatest age given or heard of: ms since 1970 << 20, and a count */
 };
 
@@ -169,6 +169,34 @@ struct node {
 void budget_set(struct node *n, uint64_t bytes);
 void budget_take(struct node *n, size_t bytes); /* much was taken in at once */
 bool budget_left(struct node *n);
+
+/* ---- time ---- */
+/* The first tick from `at` on: what is due at nearly one time wakes the node once. */
+static inline uint64_t node_tick(const struct node *n, uint64_t at)
+{
+    if (at <= n->now) at = n->now + 1;
+    return at > UINT64_MAX - TICK ? UINT64_MAX : at + (TICK - (at - n->started_at) % TICK) % TICK;
+}
+/* The rooms' chores (turn.c) are looked at within a tick of anything that happens, and else when
+ * one of them asks for it. */
+static inline void node_look_at(struct node *n, uint64_t at)
+{
+    alarm_set(&n->alarms, &n->look, node_tick(n, at));
+}
+/* Has that time come? If not, there is a look when it has: who asks cannot be forgotten. */
+static inline bool node_due(struct node *n, uint64_t at)
+{
+    if (n->now < at) node_look_at(n, at);
+    return n->now >= at;
+}
+/* The same for what is done again and again; *at is the next time. */
+static inline bool node_every(struct node *n, uint64_t *at, uint64_t period)
+{
+    bool due = n->now >= *at;
+    if (due) *at = n->now + period - (n->now - n->started_at) % period;
+    node_look_at(n, *at);
+    return due;
+}
 
 /* ---- core.c ---- */
 static inline uint8_t node_level_max(const struct node *n)

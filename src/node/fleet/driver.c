@@ -417,8 +417,7 @@ static bool raise_level(struct driver *d)
 
 void driver_turn(struct node *n)
 {
-    if (n->now < n->driver_at || !n->group_count) return;
-    n->driver_at = n->now + LOOK_EVERY;
+    if (!node_every(n, &n->driver_at, LOOK_EVERY) || !n->group_count) return;
     struct driver *d = driver_of(n);
     if (!n->group[0]->leading || !n->ring.epoch) {
         d->leading = false;

@@ -84,8 +84,6 @@ void peers_noted(struct node *n); /* what was said in HELLOs is on disk */
 
 /* ---- reconcile.c ---- */
 void reconcile(struct group *g);
-bool reconcile_rests(struct group *g); /* it has nothing to do before the map, a report or a
-                                          configuration changes */
 /* Sends SYNOD MAP what number... to the keeper, about this group. */
 void reconcile_ask(struct group *g, const char *what, const uint64_t *number, uint32_t count,
                    call_done *done);
@@ -101,7 +99,7 @@ void replica_tell(struct group *g, struct group_peer *gp); /* leader: you are to
 void replica_born(void *ctx, struct shard *s, const struct shard_record *newborn);
 void replica_drop(struct group *g);
 void replica_forget_birth(struct group *g);
-void replica_slow(struct group *g);
+void replica_look(struct group *g);
 
 /* ---- ring.c ---- */
 bool ring_load(struct node *n, char *error, size_t error_size); /* at start */
@@ -120,7 +118,7 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out);
 void ring_ask(struct node *n, const struct bytes *word, uint32_t count, call_done *done, void *ctx);
 
 /* ---- transfer.c ---- */
-void transfer_slow(struct group *g);
+void transfer_look(struct group *g);
 void transfer_stop(struct group *g, struct group_peer *gp); /* the one to this member */
 void transfer_end(struct group *g);                         /* all of the group's, both ways */
 uint64_t transfer_floor(const struct group *g); /* positions from here on are needed after one */

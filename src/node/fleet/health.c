@@ -133,7 +133,7 @@ static void look_at_clock(struct node *n)
 void health_turn(struct node *n)
 {
     struct health *h = &n->health;
-    if (!n->taking_part || n->now < h->look_at) return;
+    if (!n->taking_part || !node_every(n, &h->look_at, GIVE_EVERY)) return;
     if (n->now >= h->full_look_at) {
         h->full_look_at = n->now + LOOK_EVERY;
         look_at_log(n);
@@ -141,7 +141,6 @@ void health_turn(struct node *n)
     }
     look_at_links(n);
     look_at_room(n);
-    h->look_at = n->now + GIVE_EVERY;
     bool ill = h->slow.ill || h->cut.ill || h->crowded.ill;
     for (uint32_t i = 0; ill && i < n->group_count; i++) {
         if (!n->group[i]->leading) continue;
@@ -154,7 +153,7 @@ void health_turn(struct node *n)
  * everything: else whoever survived a failure would lead all groups for ever. */
 void health_spread_leaders(struct node *n)
 {
-    if (n->now < n->spread_at || n->stopping) return;
+    if (!node_due(n, n->spread_at) || n->stopping) return;
     n->spread_at = n->now + SPREAD_EVERY + io_random(n->io) % SPREAD_EVERY;
     uint32_t given = 0;
     for (uint32_t i = 0; i < n->group_count && given < SPREAD_AT_ONCE; i++) {

@@ -187,11 +187,11 @@ void join_turn(struct node *n)
         join_free(n);
         return;
     }
-    if (j->conn && n->now > j->give_up_at) {
+    if (j->conn && node_due(n, j->give_up_at)) {
         io_conn_close(j->conn, false);
         again(j, "no answer (is that a peer address, not one for clients?)");
     }
-    if (j->conn || n->now < j->dial_at) return;
+    if (j->conn || !node_due(n, j->dial_at)) return;
     choose(j);
     j->conn = io_connect(n->io, j->through, &joining_handler, j);
     if (!j->conn) {

@@ -226,7 +226,7 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
         } else if (s.leads && g->leader_hint != p->id) { /* no replica here: this is how to know */
             g->leader_hint = p->id;
             n->leader_epoch++;
-            group_retry(g);
+            group_signal(g, CAUSE_ANY);
         }
     }
 }
@@ -416,7 +416,7 @@ static void greet(struct peer *p)
         p->told_at = 0;
         n->state_at = 0;
         p->backoff = 0;
-        for (uint32_t i = 0; i < n->group_count; i++) group_retry(n->group[i]);
+        for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], CAUSE_ANY);
     }
     p->in_waits = p->out_waits = false;
     found_if_complete(n);
@@ -719,14 +719,15 @@ void peers_turn(struct node *n)
         struct peer *p = n->peers[i];
         if (p && p->removed) peer_free(p), p = NULL;
         if (!p) continue;
-        if (p->out && !p->out_ready && n->now >= p->dial_at) {
+        if (p->out && !p->out_ready && node_due(n, p->dial_at)) {
             io_conn_close(p->out, false);
             out_down(p);
         }
         bool outdated = p->level < node_level(n); /* it came just as the level rose */
         if (p->out_ready && (outdated || n->now > p->heard_at + PEER_SILENCE)) hang_up(p);
-        bool may = n->now >= p->dial_at && past_is_noted(n); /* a HELLO says what is on disk */
-        if (!p->out && p->address[0] && may && !ring_heir(n, p->id)) dial(p);
+        bool may = !p->out && node_due(n, p->dial_at) &&
+                   past_is_noted(n); /* a HELLO says what is on disk */
+        if (p->address[0] && may && !ring_heir(n, p->id)) dial(p);
         struct buf *out = beat ? peer_out(n, p->id) : NULL;
         if (!out) continue;
         struct lease_heartbeat hb = lease_send(&n->leases, p->id, io_now(n->io));
@@ -743,6 +744,7 @@ bool peers_changed(struct node *n)
 {
     bool changed = false;
     for (uint16_t i = 1; i <= n->node_max; i++) {
+        if (i == n->identity.node) continue;
         const struct lease_peer *l = &n->leases.peer[i];
         struct node_seen *seen = &n->seen[i],
                          now = {.silent = lease_suspects(&n->leases, i, n->config.election_ms * MS,
@@ -753,6 +755,10 @@ bool peers_changed(struct node *n)
         changed |= now.silent != seen->silent || now.connected != seen->connected ||
                    now.supports != seen->supports || now.mark != seen->mark;
         *seen = now;
+        if (!now.silent)
+            node_look_at(n, (l->heard_at ? l->heard_at : n->started_at) +
+                                n->config.election_ms * MS + 1);
+        if (now.supports) node_look_at(n, l->supported_until);
     }
     return changed;
 }

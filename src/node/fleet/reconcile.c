@@ -10,9 +10,10 @@
 
 #include <stdio.h>
 
-#define LOOK_EVERY (50 * MS)
-#define CAUGHT_UP  64          /* positions that a learner may lack to become a voter */
-#define DRAIN_MAX  (2000 * MS) /* writes never wait longer than that for a step of ours */
+#define LOOK_EVERY    (50 * MS)
+#define COMPARE_EVERY (4000 * MS) /* though nothing has happened */
+#define CAUGHT_UP     64          /* positions that a learner may lack to become a voter */
+#define DRAIN_MAX     (2000 * MS) /* writes never wait longer than that for a step of ours */
 #define ALONE_RECENT                                                                               \
     (256u << 10) /* bytes in memory above which a split waits for a flush first                    \
                   */
@@ -183,6 +184,7 @@ static bool drop_learners(struct group *g)
         if (g->config.member[i].role != PAXOS_LEARNER) c.member[c.count++] = g->config.member[i];
     if (c.count == g->config.count) return false;
     if (may_change(g)) want(g, &c);
+    group_look_at(g, g->reconcile_at);
     return true;
 }
 
@@ -252,11 +254,11 @@ static void drain_look(struct group *g)
 {
     bool over = g->alone_at && g->shard->applied >= g->alone_at;
     if (over) g->alone_at = 0, g->draining = false;
-    if (!g->draining || g->alone_at || g->node->now < g->drain_since + DRAIN_MAX) return;
+    if (!g->draining || g->alone_at || !group_due(g, g->drain_since + DRAIN_MAX)) return;
     buf_clear(&g->config_wanted); /* it takes too long: writes first, then another try */
     g->draining = false;
     g->reconcile_at = g->node->now + DRAIN_MAX;
-    group_retry(g);
+    group_signal(g, CAUSE_ANY);
 }
 
 /* ---- the whole ---- */
@@ -280,31 +282,28 @@ static bool child_is_born(const struct group *g)
  * another is away, has nobody to lead it: so whoever is there tells the others. */
 static void look_unleading(struct group *g)
 {
-    if (g->broken || g->node->now < g->reconcile_at) return;
+    if (g->broken || !group_due(g, g->reconcile_at)) return;
     g->reconcile_at = g->node->now + LOOK_EVERY;
     if (!paxos_leader(g->px) && paxos_is_voter(g->px)) tell_members(g);
     if (g->node->ring.epoch) (void)merge_report(g);
     group_free_dead_ballot(g);
 }
 
-bool reconcile_rests(struct group *g)
+/* From what the map has, or wants. */
+static bool differs(const struct group *g)
 {
-    for (int i = 0; i < g->config.count; i++) {
-        const struct paxos_member *m = &g->config.member[i];
-        const struct group_peer *gp = group_peer(g, m->node);
-        bool told = m->replica == g->replica || (gp && gp->heard && gp->replica == m->replica);
-        if (!told || m->role == PAXOS_LEARNER) return false;
-    }
-    return true;
+    return ring_group_changes(&g->row) || g->shard->sealed || g->draining || !paxos_leader(g->px) ||
+           g->config_id.position != g->row.config_position;
 }
 
 void reconcile(struct group *g)
 {
     struct node *n = g->node;
+    group_look_at(g, n->now + (differs(g) ? LOOK_EVERY : COMPARE_EVERY));
     if (!g->leading) look_unleading(g);
     if (!g->leading || g->broken) return;
     drain_look(g);
-    if (n->now < g->reconcile_at || cut_holds(g)) return;
+    if (!group_due(g, g->reconcile_at) || cut_holds(g)) return;
     g->reconcile_at = n->now + LOOK_EVERY;
     tell_members(g);
     if (!n->ring.epoch || g->row.state == RING_GROUP_FREE) return;

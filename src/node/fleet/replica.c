@@ -211,7 +211,8 @@ void replica_tell(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     struct buf *out, config = {0};
-    if (n->now < gp->told_at + TELL_EVERY || !(out = peer_out(n, gp->node))) return;
+    group_look_at(g, n->now + TELL_EVERY);
+    if (!group_due(g, gp->told_at + TELL_EVERY) || !(out = peer_out(n, gp->node))) return;
     gp->told_at = n->now;
     uint16_t replica = group_replica_on(g, gp->node);
     paxos_config_encode(&g->config, &config);
@@ -386,8 +387,10 @@ static bool is_removed(const struct group *g)
     return true;
 }
 
-void replica_slow(struct group *g)
+void replica_look(struct group *g)
 {
+    if (g->dying || (g->px && ring_is_merged_away(&g->row)))
+        group_busy(g); /* it waits for other groups */
     if (g->dying)
         bury(g);
     else if (g->px && is_removed(g))

@@ -345,8 +345,9 @@ static void say_who(struct node *n)
 void ring_turn(struct node *n)
 {
     if (n->ring_changed && !n->ring_saving && n->ring_there) ring_save(n);
-    if (!n->taking_part || n->ring_asking || n->now < n->ring_at || !n->group_count) return;
-    n->ring_at = n->now + BOOT_EVERY;
+    if (!n->taking_part || n->ring_asking || !node_every(n, &n->ring_at, BOOT_EVERY) ||
+        !n->group_count)
+        return;
     if (n->ring.epoch == 0)
         n->ring_asking = n->group[0]->leading && n->identity.node_count && boot(n);
     else if (!row_is_mine(n, &n->ring_node[n->identity.node]))

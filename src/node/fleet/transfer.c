@@ -552,8 +552,9 @@ static void free_followers(struct group *g)
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
 }
 
-void transfer_slow(struct group *g)
+void transfer_look(struct group *g)
 {
+    if (g->installing || paxos_installing(g->px) || g->transferring) group_busy(g);
     if (paxos_installing(g->px)) free_followers(g);
     if (g->installing || paxos_installing(g->px)) install_look(g);
     if (!g->transferring) return;

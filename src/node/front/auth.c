@@ -242,11 +242,11 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 }
 
 /* The file's users become the cluster's, if that has none. */
-void auth_slow(struct node *n)
+void auth_look(struct node *n)
 {
     struct access *a = &n->access;
-    if (a->epoch || !a->row.size || !n->ring.level || n->now < a->offer_at) return;
-    a->offer_at = n->now + 1000 * MS;
+    if (a->epoch || !a->row.size || !n->ring.level || !node_every(n, &a->offer_at, 1000 * MS))
+        return;
     ring_ask(n, (struct bytes[]){BYTES("users"), buf_bytes(&a->row), BYTES("keep")}, 3, NULL, NULL);
 }
 

@@ -33,8 +33,7 @@ struct word { /* asked of one group */
 };
 
 struct blocked {
-    struct list link; /* node->blocked, by `at`, while it waits */
-    uint64_t at;      /* its time is over, or it is to ask again */
+    struct alarm alarm; /* its time is over, or it is to ask again */
     uint64_t until;
     struct request *r;
     struct word *word;
@@ -57,13 +56,12 @@ struct blocked {
 
 static void look_at(struct blocked *b, uint64_t at)
 {
-    struct list *head = &b->r->node->blocked, *before = head->prev;
-    list_remove(&b->link);
-    b->at = at < b->until || b->scans ? at : b->until;
-    for (before = head->prev; before != head; before = before->prev)
-        if (LIST_OF(before, struct blocked, link)->at <= b->at) break;
-    list_push_front(before, &b->link);
+    struct alarms *all = &b->r->node->alarms;
+    alarm_clear(all, &b->alarm);
+    alarm_set(all, &b->alarm, at < b->until || b->scans ? at : b->until);
 }
+
+static void look(struct alarm *a);
 
 /* ---- asking ---- */
 
@@ -206,7 +204,7 @@ static void stop_waiting(struct blocked *b)
     mem_free(b->word);
     b->word = NULL;
     b->words = 0;
-    list_remove(&b->link);
+    alarm_clear(&b->r->node->alarms, &b->alarm);
 }
 
 /* ---- an answer ---- */
@@ -357,7 +355,7 @@ static struct blocked *blocked_new(struct request *r)
 {
     struct blocked *b = mem_zalloc(sizeof *b);
     b->r = r;
-    list_init(&b->link);
+    b->alarm.ring = look;
     return b;
 }
 
@@ -523,21 +521,17 @@ bool block_end(struct client *c, const char *error)
     return true;
 }
 
-uint64_t blocks_turn(struct node *n)
+static void look(struct alarm *a)
 {
-    while (!list_empty(&n->blocked)) {
-        struct blocked *b = LIST_OF(n->blocked.next, struct blocked, link);
-        if (b->at > n->now) return b->at;
-        if (b->scans) {
-            end_scan(b);
-        } else if (n->now >= b->until) {
-            end(b);
-        } else {
-            stop_waiting(b);
-            ask_all(b);
-        }
+    struct blocked *b = LIST_OF(a, struct blocked, alarm);
+    if (b->scans) {
+        end_scan(b);
+    } else if (b->r->node->now >= b->until) {
+        end(b);
+    } else {
+        stop_waiting(b);
+        ask_all(b);
     }
-    return UINT64_MAX;
 }
 
 void block_free(struct request *r)

@@ -60,7 +60,7 @@ static bool answer_send(struct client *c)
         usage_note(c, a, buf_bytes(&a->request->reply));
         request_finish(c, a->request, out, a->silent);
     } else {
-        state = group_hold_state(c->node, &a->hold);
+        state = hold_state(c->node, &a->hold);
         if (state == HOLD_WAIT && c->node->now < a->began + ANSWER_DEADLINE) return false;
         /* Nobody waits for ever, not even where the log cannot be written and nobody else can. */
         if (state == HOLD_WAIT) state = a->hold.read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
@@ -225,7 +225,7 @@ static void go_on(struct client *c)
 
 static void clients_go_on(struct node *n)
 {
-    if (!n->held_back || n->now < n->hold_until) return;
+    if (!n->held_back || !node_due(n, n->hold_until)) return;
     for (struct list *l = n->clients.next, *next; l != &n->clients; l = next) {
         next = l->next;
         go_on(LIST_OF(l, struct client, link));
@@ -342,12 +342,11 @@ static bool is_turn_of(const struct client *c)
     return (c->node->now / CLIENTS_LOOK_EVERY + c->id) % 16 == 0;
 }
 
-void clients_slow(struct node *n)
+void clients_look(struct node *n)
 {
     struct list *next;
     clients_go_on(n);
-    if (n->now < n->clients_at) return;
-    n->clients_at = n->now + CLIENTS_LOOK_EVERY;
+    if (!node_every(n, &n->clients_at, CLIENTS_LOOK_EVERY)) return;
     if (n->ring_node[n->identity.node].state == RING_NODE_DRAINING) (void)leave_tell(n);
     for (struct list *l = n->clients.next; l != &n->clients; l = next) {
         next = l->next;

@@ -18,7 +18,8 @@ void client_cut_off(struct client *c, const char *why)
 {
     c->closing = true;
     c->cut_off = why;
-    c->node->clients_at = c->node->slow_at = 0; /* before anything more is done for it */
+    c->node->clients_at = 0;
+    alarm_set(&c->node->alarms, &c->node->look, 0); /* before anything more is done for it */
 }
 
 void client_give(struct client *c, struct bytes push)

@@ -56,12 +56,13 @@ void decrees_turn(struct node *n)
         struct request *r = LIST_OF(l, struct request, link);
         next = l->next;
         if (!r->place) {
-            if (n->now < r->began || (r->client && client_first_request(r->client) != r)) continue;
+            if (!node_due(n, r->began) || (r->client && client_first_request(r->client) != r))
+                continue;
             list_remove(l);
             ring_ask(n, r->args.v, r->args.count, answered, r);
         } else if (all_have(n, r->place)) {
             end(r);
-        } else if (n->now > r->deadline) {
+        } else if (node_due(n, r->deadline)) {
             buf_clear(&r->reply);
             reply_error(
                 &(struct reply){&r->reply, 2},

@@ -147,7 +147,7 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
     r->group = UINT32_MAX;
     r->state = REQUEST_RUNNING;
     r->sleeping = true;
-    r->deadline = c->node->now + ns;
+    request_until(r, c->node->now + ns);
     c->barrier = r;
 }
 

@@ -39,7 +39,7 @@ void audit_command(struct client *c, const struct command *cmd, const struct cmd
 /* ---- auth.c ---- */
 bool auth_init(struct node *n, char *error, size_t error_size);
 void auth_deinit(struct node *n);
-void auth_slow(struct node *n);
+void auth_look(struct node *n);
 void auth_take_users(struct node *n, struct bytes row);
 void auth_hash(struct bytes password, struct buf *out); /* appends USER_HASH digits */
 /* A connection is new, or RESET: it is who its certificate names, else `default`. */
@@ -61,7 +61,6 @@ const char *auth_refusal(const struct node *n, const struct io_conn *conn);
 /* ---- block.c ---- */
 /* Ends it as if its time were over, or with this error. False: it does not wait. */
 bool block_end(struct client *c, const char *error);
-uint64_t blocks_turn(struct node *n); /* -> when to be called again */
 /* It may wait, and does before it is done. False: it does not wait, or has an error to tell. */
 bool block_first(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Its command has this answer, but waits for another one: true. */
@@ -80,7 +79,7 @@ void client_give(struct client *c, struct bytes push); /* who is too far behind 
 extern const struct io_handler client_handler;
 void client_hang_up(struct client *c,
                     bool flush);       /* flush: what its connection has is sent first */
-void clients_slow(struct node *n);     /* closes those that will never read */
+void clients_look(struct node *n);     /* closes those that will never read */
 void client_release(struct client *c); /* sends what may leave */
 struct client *client_by_id(struct node *n, uint64_t id);
 /* False: there is no such database, `out` has the error, and the connection ends behind it. */
@@ -105,7 +104,7 @@ bool front_keeps(struct request *r);
 
 /* ---- http.c, metrics.c ---- */
 extern const struct io_handler http_handler;
-void http_slow(struct node *n);
+void http_look(struct node *n);
 void http_free(struct node *n);
 void metrics_put(struct node *n, struct buf *out); /* in Prometheus's format of text */
 static inline void metrics_head(struct buf *out, const char *name, const char *type,
@@ -123,7 +122,7 @@ void info_command(struct client *c, const struct cmd_args *a, struct reply *out)
 uint64_t info_memory_bytes(struct node *n); /* resident; 0: not known */
 
 /* ---- job_command.c ---- */
-void job_calls_slow(struct node *n);
+void job_calls_look(struct node *n);
 void job_calls_free(struct node *n);
 
 /* ---- leave.c ---- */

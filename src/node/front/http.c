@@ -109,9 +109,9 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
 
 const struct io_handler http_handler = {.opened = opened, .data = data, .closed = closed};
 
-void http_slow(struct node *n)
+void http_look(struct node *n)
 {
-    while (oldest(n) && n->now > oldest(n)->came + ASK_WITHIN) hang_up(oldest(n)->conn, false);
+    while (oldest(n) && node_due(n, oldest(n)->came + ASK_WITHIN)) hang_up(oldest(n)->conn, false);
 }
 
 void http_free(struct node *n)

@@ -411,13 +411,13 @@ static void list_came(void *ctx, struct outcome got)
 
 /* ---- asking ---- */
 
-void job_calls_slow(struct node *n)
+void job_calls_look(struct node *n)
 {
     struct list *next;
     for (struct list *l = n->jobs->calls.next; l != &n->jobs->calls; l = next) {
         struct inquiry *c = LIST_OF(l, struct inquiry, link);
         next = l->next;
-        if (c->polls && n->now >= c->poll_at) ask_rows(c);
+        if (c->polls && node_due(n, c->poll_at)) ask_rows(c);
     }
 }
 

@@ -107,8 +107,7 @@ bool node_stop(struct node *n)
     struct leave *v = &n->leave;
     if (!n->stopping) node_resign(n);
     node_begin(n);
-    if (n->now < v->look_at) return false;
-    v->look_at = n->now + 10 * MS;
+    if (!node_every(n, &v->look_at, TICK)) return false;
     bool leads = hands_over(n);
     if (n->client_listener) {
         if ((leave_tell(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS) return false;

@@ -347,7 +347,7 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
         r->slot = (uint16_t)slot;
         request_wait(r, g);
         c->barrier = r;
-        group_retry(g);
+        group_signal(g, CAUSE_ANY);
     } else if (slot == SLOT_SEVERAL) {
         watch_groups(c, &inner);
     }

@@ -242,7 +242,7 @@ static void answer_asked(struct node *n)
 {
     while (!list_empty(&n->post->asked)) {
         struct request *r = LIST_OF(n->post->asked.next, struct request, link);
-        if (!all_know(n, r->place) && n->now < r->deadline) return;
+        if (!all_know(n, r->place) && !node_due(n, r->deadline)) return;
         r->children = 0;
         request_done(r);
     }

@@ -40,7 +40,7 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
     }
     request_wait(r, g);
     c->barrier = r;
-    group_retry(g);
+    group_signal(g, CAUSE_ANY);
     return r;
 }
 
@@ -197,7 +197,7 @@ void dispatch_again(struct request *r)
     r->sent = r->begun = r->refused = r->doubt = r->barred = r->lengthy = false;
     r->misses = 0;
     r->hold = HOLD_NONE;
-    r->deadline = n->now + REQUEST_DEADLINE;
+    request_until(r, n->now + REQUEST_DEADLINE);
     request_rests(r, false);
     if (!g) {
         txn_take_over(r);
@@ -215,5 +215,5 @@ void dispatch_traced(struct client *c, const struct command *cmd, const struct c
     r->began = io_now(c->node->io);
     request_wait(r, g);
     c->barrier = r;
-    group_retry(g);
+    group_signal(g, CAUSE_ANY);
 }

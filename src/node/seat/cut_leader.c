@@ -45,9 +45,9 @@ bool cut_keeps(struct group *g, const struct hold *h)
 }
 
 /* One whose time is over ends, whoever asked for it. */
-void cut_slow(struct group *g)
+void cut_look(struct group *g)
 {
-    (void)cut_holds(g);
+    if (cut_holds(g)) group_busy(g);
 }
 
 void cut_era_end(struct group *g)

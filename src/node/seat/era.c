@@ -68,7 +68,7 @@ void group_era_begin(struct group *g)
     shard_lead(g->shard, paxos_next_position(g->px));
     g->node->state_at = 0; /* nodes without a replica learn from states who leads */
     trace_line("group %u: serving from position %llu", g->id, (unsigned long long)g->shard->next);
-    group_retry(g);
+    group_signal(g, CAUSE_ANY);
 }
 
 /* The time by which the group's keys expire. It is never less than what its entries say. Where this
@@ -97,6 +97,19 @@ void group_fates_note(struct group *g, const struct paxos_entry *e, bool valid)
     }
 }
 
+/* Time alone may make a fate unknown; long after that nobody asks. */
+void group_eras_look(struct group *g)
+{
+    for (int i = 0; i < GROUP_PAST_ERAS; i++) {
+        const struct past_era *p = g->past[i];
+        if (!p || !group_due(g, p->lost_at + GROUP_FATE_WAIT + 1)) continue;
+        g->node->advanced = true;
+        if (!group_due(g, p->lost_at + 4 * GROUP_FATE_WAIT)) continue;
+        mem_free(g->past[i]);
+        g->past[i] = NULL;
+    }
+}
+
 static enum hold_state past_state(const struct node *n, const struct past_era *p,
                                   const struct hold *h)
 {
@@ -113,17 +126,15 @@ static enum hold_state past_state(const struct node *n, const struct past_era *p
     return HOLD_NOT_DONE; /* of the batch that was open: never proposed */
 }
 
-enum hold_state group_hold_state(struct node *n, const struct hold *h)
+enum hold_state group_hold_state(struct group *g, const struct hold *h)
 {
-    if (h->group == UINT32_MAX) return HOLD_READY;
-    struct group *g = n->group[h->group];
     if (MUTANT(MUTANT_REPLY_BEFORE_CHOSEN)) return HOLD_READY;
     if (h->era == g->era && cut_keeps(g, h)) return HOLD_WAIT;
     if (h->era == g->era)
         return h->position <= g->shard->applied && h->read_seq <= g->read_confirmed ? HOLD_READY
                                                                                     : HOLD_WAIT;
     for (int i = 0; i < GROUP_PAST_ERAS; i++)
-        if (g->past[i] && g->past[i]->era == h->era) return past_state(n, g->past[i], h);
+        if (g->past[i] && g->past[i]->era == h->era) return past_state(g->node, g->past[i], h);
     return h->read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
 }
 

@@ -31,6 +31,8 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
 static void expire_fetched(void *ctx, struct space_fetch *f)
 {
     struct group *g = ctx;
+    node_begin(g->node);
+    group_busy(g);
     g->expire_fetching = false;
     if (f->result != ENGINE_E_IO)
         g->expire_at_ms = 0;
@@ -59,7 +61,7 @@ static bool all_told(struct group *g)
 {
     struct shard *s = g->shard;
     if (!s->expired.size) return true;
-    if (s->applied < s->expired_at && !MUTANT(MUTANT_EXPIRED_EARLY)) return group_busy(g), false;
+    if (s->applied < s->expired_at && !MUTANT(MUTANT_EXPIRED_EARLY)) return false;
     buf_append_bytes(&g->node->notices, buf_bytes(&s->expired));
     buf_deinit(&s->expired);
     return true;
@@ -70,12 +72,13 @@ void group_expire(struct group *g)
     struct node *n = g->node;
     if (!g->leading || !all_told(g) || g->expire_fetching || !group_can_write(g)) return;
     int64_t now_ms = group_time_ms(g);
-    if (now_ms < g->expire_at_ms) return;
+    if (now_ms < g->expire_at_ms)
+        return group_look_at(g, n->now + (uint64_t)(g->expire_at_ms - now_ms) * MS);
     uint64_t before = g->shard->batch.size;
     int64_t wait = shard_expire(g->shard, &n->view, touch, g, now_ms, io_random(n->io));
     if (wait == -1) expire_fetch(g);
-    if (wait < 0) wait = 1000;
-    g->expire_at_ms = now_ms + wait;
+    g->expire_at_ms = now_ms + (wait < 0 ? 1000 : wait < SHARD_EXPIRE_MS ? wait : SHARD_EXPIRE_MS);
+    group_look_at(g, n->now + (uint64_t)(wait < 0 ? 1000 : wait) * MS);
     if (g->shard->batch.size == before) return;
     g->dirty = true;
     group_wake(g);

@@ -163,12 +163,12 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     if (n->config.applied) n->config.applied(n->config.ctx, g->id, e, valid, e->hash);
     group_fates_note(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
-    if (g->slot_hi > slot_hi) ring_route(n); /* of a split the newborn is routed to */
+    if (g->slot_hi > slot_hi) n->seat->slots_changed(n); /* of a split the newborn is routed to */
     n->advanced = true;
     n->stats.entries++;
     n->applied_bytes += e->size;
     if (g->shard->batch.size) group_wake(g); /* there is room in the window again */
-    if (!list_empty(&g->waiting)) group_retry(g);
+    group_signal(g, CAUSE_APPLIED);
 }
 
 static void fx_chosen(struct group *g, const struct paxos_effect *fx)
@@ -284,7 +284,7 @@ static void fx_role(struct group *g)
     if (g->leading && paxos_role(g->px) != PAXOS_LEADER) group_era_end(g);
     uint16_t leader = group_node_of(g, paxos_leader(g->px));
     if (leader) g->leader_hint = leader;
-    group_retry(g);
+    group_signal(g, CAUSE_ANY);
 }
 
 void group_emit(void *ctx, const struct paxos_effect *fx)
@@ -322,7 +322,8 @@ void group_ring_grow(struct group *g, uint32_t wanted)
     g->ring_capacity = capacity;
 }
 
-void group_settle(struct group *g)
+/* It rests: gives back what only a busy one needs. */
+static void settle(struct group *g)
 {
     group_set_floor(g); /* a configuration, or the end of a transfer, may have raised it */
     if (!g->later_count) {
@@ -350,7 +351,6 @@ void group_step(struct group *g, struct paxos_event *ev)
     ev->random = io_random(n->io);
     group_busy(g);
     group_ring_fit(g, ev);
-    g->tick_at = 0;
     paxos_step(g->px, ev, &(struct paxos_sink){group_emit, g});
     if (paxos_config_id(g->px).position != g->config_id.position) group_configured(g);
 }
@@ -411,6 +411,7 @@ void group_message(struct group *g, struct bytes payload, struct value *whole, u
         if (values[i].size)
             entries[i].value = whole ? value_part(whole, values[i]) : value_new(values[i]);
     }
+    if (m.type == PAXOS_ACCEPTED) group_signal(g, CAUSE_REPLICAS);
     if (tracing(g) && m.type == PAXOS_ACCEPTED) trace_accepted(g, m.position, from);
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_MESSAGE, .message = &m});
 }
@@ -505,12 +506,16 @@ static bool may_campaign(struct group *g)
     return true;
 }
 
-/* A heartbeat may move the deadline on, and only an event brings it nearer (group_step looks
- * again). */
+/* A machine at rest has a deadline that each heartbeat moves on: it is told when they fail
+ * (peers_changed). */
 void group_tick(struct group *g)
 {
-    if (g->node->now < g->tick_at) return;
-    g->tick_at = paxos_deadline(g->px);
-    if (g->node->now >= g->tick_at && may_campaign(g))
+    if (g->node->now >= paxos_deadline(g->px) && may_campaign(g))
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TICK});
+    bool rested = g->resting;
+    g->resting = g->shard && paxos_rests(g->px, g->node->now);
+    if (!g->resting)
+        group_look_at(g, paxos_deadline(g->px));
+    else if (!rested)
+        settle(g);
 }

@@ -69,6 +69,18 @@ struct group_peer {
 #define GROUP_PEERS     (PAXOS_MEMBERS_MAX + 2)
 #define GROUP_STRANGERS 4
 
+/* What a request waits for at its group. (For a key to be written: shard/waits.h; for its reply to
+ * be safe: struct hold.) */
+enum cause {
+    CAUSE_LEADER = 1,    /* one that serves its slot, here or within reach */
+    CAUSE_TURN = 2,      /* what its client asked before it */
+    CAUSE_READER = 4,    /* room for its reply */
+    CAUSE_APPLIED = 8,   /* room for another entry, or the end of one under way */
+    CAUSE_LOCK = 16,     /* keys that a transaction has */
+    CAUSE_REPLICAS = 32, /* WAIT */
+    CAUSE_ANY = 63
+};
+
 enum group_doubt {
     GROUP_SURE,
     GROUP_DOUBTED, /* a peer's state is to take its place */
@@ -127,12 +139,13 @@ struct group {
     paxos_ballot bound_to; /* my promise, when it was last looked at, and since when it is that */
     uint64_t bound_at;
     uint16_t successor; /* the replica that group_hand_over named; 0: none */
-    bool retry_waiting; /* look at `waiting` again in this turn */
+    uint8_t awaited;    /* enum cause: at least those of all that wait */
+    uint8_t signalled;  /* enum cause: who waits for these is tried in this turn */
     bool awake;         /* in node->awake: group_turn has something to do */
     struct group *awake_next;
-    bool busy;    /* in node->busy: group_slow looks at it with every slow turn */
-    bool resting; /* only an event, or a change among the nodes, gives group_slow anything to do */
-    struct group *busy_next;
+    struct alarm look;
+    bool busy;              /* something has happened to it since the last one */
+    bool resting;           /* its machine waits for nothing but a change among the nodes */
     struct wire_state said; /* what peers were last told of it */
     bool news;              /* that may be old */
     bool campaigning;       /* counted in the node's */
@@ -150,8 +163,7 @@ struct group {
     uint64_t sealed_since;
 
     uint16_t leader_hint; /* node that leads, as last known; 0: unknown */
-    struct list waiting;  /* requests that wait for a leader, or for room */
-    uint64_t tick_at;     /* no earlier than this may paxos want a tick; 0: look */
+    struct list waiting;  /* requests in their order, each with its cause */
     int64_t time_ms;      /* of the group, at time_at (group_time_ms) */
     uint64_t time_at;
     int64_t expire_at_ms;
@@ -195,41 +207,51 @@ struct pin {
     struct buf in;
 };
 
-/* NULL: there is none of that id. */
-static inline struct group *group_named(const struct node *n, uint32_t id)
-{
-    return id < n->group_count ? n->group[id] : NULL;
-}
 /* The replica of its configuration that lives on the node; 0: none. */
 static inline uint16_t group_replica_on(const struct group *g, uint16_t node)
 {
     int at = paxos_config_member(&g->config, node);
     return at < 0 ? 0 : g->config.member[at].replica;
 }
-/* Makes group_slow look at it in the next slow turn, and not only when its turn comes. */
+/* A group is looked after (turn.c) within a tick of anything that happens to it, and else when one
+ * of its parts asks for it. */
+static inline void group_look_at(struct group *g, uint64_t at)
+{
+    alarm_set(&g->node->alarms, &g->look, node_tick(g->node, at));
+}
+/* Has that time come? If not, there is a look when it has. */
+static inline bool group_due(struct group *g, uint64_t at)
+{
+    if (g->node->now < at) group_look_at(g, at);
+    return g->node->now >= at;
+}
+/* Something has happened to it, or is under way. */
 static inline void group_busy(struct group *g)
 {
     if (g->busy) return;
     g->resting = false;
-    g->news = true;
-    g->busy = true;
-    g->busy_next = g->node->busy;
-    g->node->busy = g;
+    g->news = g->busy = true;
+    group_look_at(g, 0);
 }
 /* Makes group_turn look at the group at the end of this turn. */
-static inline void group_wake(struct group *g)
+static inline void group_enlist(struct group *g)
 {
-    group_busy(g);
     if (g->awake) return;
     g->awake = true;
     g->awake_next = g->node->awake;
     g->node->awake = g;
 }
-/* ... and at its waiting requests. */
-static inline void group_retry(struct group *g)
+static inline void group_wake(struct group *g)
 {
-    g->retry_waiting = true;
-    group_wake(g);
+    group_busy(g);
+    group_enlist(g);
+}
+/* These causes may be over: the requests that wait for one are tried in this turn. */
+static inline void group_signal(struct group *g, uint8_t causes)
+{
+    if (!(g->awaited & causes)) return;
+    g->signalled |= causes;
+    group_enlist(g);
 }
 /* Tells a checker what became of the replica. */
 static inline void group_tell(const struct group *g, enum node_replica_event what)

@@ -82,8 +82,10 @@ uint64_t group_held(struct group *g, bool all)
 void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s)
 {
     struct group_peer *gp = group_peer(g, node);
-    if (s->leads && paxos_installing(g->px) && !paxos_leader(g->px))
+    if (s->leads && paxos_installing(g->px) && !paxos_leader(g->px)) {
         g->leader_hint = node; /* of an idle group: nobody else would tell it whom to ask */
+        group_signal(g, CAUSE_LEADER);
+    }
     if (g->led_beyond == node) g->led_beyond = 0;
     if (s->leads && !s->doubted && s->applied > paxos_chosen(g->px)) g->led_beyond = node;
     if (!gp) return;
@@ -173,6 +175,7 @@ void group_flush_done(void *ctx, struct shard *s, int error)
     struct group *g = ctx;
     struct node *n = g->node;
     node_begin(n);
+    group_busy(g);
     if (error) {
         node_log(n,
                  "group %u: flushing to the engine failed (%s); it is tried again, the log keeps "

@@ -8,26 +8,6 @@
 
 #include <stdio.h>
 
-struct group *group_at(struct node *n, uint32_t id)
-{
-    ASSERT(id < NODE_GROUPS_MAX);
-    if (id >= n->group_capacity) {
-        uint32_t capacity = n->group_capacity ? n->group_capacity : 16;
-        while (capacity <= id) capacity *= 2;
-        n->group = mem_realloc(n->group, capacity * sizeof *n->group);
-        n->group_capacity = capacity;
-    }
-    while (n->group_count <= id) {
-        struct group *g = mem_zalloc(sizeof *g);
-        g->node = n;
-        g->id = n->group_count;
-        list_init(&g->waiting);
-        list_init(&g->pins);
-        n->group[n->group_count++] = g;
-    }
-    return n->group[id];
-}
-
 static void map_row_applied(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
                             bool deleted)
 {
@@ -128,9 +108,9 @@ void group_installed(struct group *g, const struct paxos_config *config)
     group_configured(g);
     group_set_floor(g);
     agree_forget(g);
-    g->tick_at = 0;
+    group_busy(g);
     g->node->state_at = 0;
-    ring_route(g->node);
+    g->node->seat->slots_changed(g->node);
 }
 
 void group_restore(struct group *g, const struct log_record *r)
@@ -155,7 +135,6 @@ void group_start(struct group *g)
     if (!g->px) return;
     struct node *n = g->node;
     group_ring_fit(g, NULL);
-    g->tick_at = 0;
     group_busy(g);
     paxos_start(g->px, io_now(n->io), io_random(n->io), 0, &(struct paxos_sink){group_emit, g});
     g->chosen_durable = paxos_chosen(g->px);
@@ -197,6 +176,7 @@ void group_free(struct group *g)
 {
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     pins_free(g);
+    alarm_clear(&g->node->alarms, &g->look);
     buf_deinit(&g->hold_rows);
     rebuild_over(g);
     shard_write_abandon(g->writing);

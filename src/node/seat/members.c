@@ -111,13 +111,6 @@ bool group_member_lives(const struct group *g, uint16_t node)
     return node == g->node->identity.node || ring_node_heard(g->node, node);
 }
 
-bool group_is_heir(const struct group *g)
-{
-    for (uint32_t i = 0; i < g->node->group_count; i++)
-        if (g->node->group[i]->heir == g) return true;
-    return false;
-}
-
 uint16_t group_master(const struct group *g)
 {
     uint16_t leader = group_leader_node(g);
@@ -127,29 +120,6 @@ uint16_t group_master(const struct group *g)
 bool group_is_mine(const struct group *g)
 {
     return group_master(g) == g->node->identity.node;
-}
-
-void ring_route(struct node *n)
-{
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        if (g->row.state != RING_GROUP_SERVING) continue;
-        for (uint32_t s = g->row.slot_lo; s < g->row.slot_hi; s++) n->slot_group[s] = i;
-    }
-    /* A group that was born here, or took its neighbour over, has slots before the map says so. One
-     * that has more without a merge has yet to apply a split (seed 40000870). */
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        bool took = g->row.merge_id && g->slot_hi > g->row.slot_hi;
-        bool known = g->row.state == RING_GROUP_SERVING && !took;
-        if (known || !g->shard || g->dying || ring_is_merged_away(&g->row)) continue;
-        for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = i;
-    }
-    n->leader_epoch++;
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        seat_wake_all(n->group[i]);
-        if (!list_empty(&n->group[i]->waiting)) group_retry(n->group[i]);
-    }
 }
 
 void group_peer_lags(struct group *g, struct group_peer *gp)

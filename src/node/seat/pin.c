@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "redis/cut.h"
 
-static struct pin *pin_find(const struct group *g, uint64_t cut)
+struct pin *pin_find(const struct group *g, uint64_t cut)
 {
     for (struct list *l = g->pins.next; l != &g->pins; l = l->next) {
         struct pin *p = LIST_OF(l, struct pin, link);
@@ -80,14 +80,13 @@ void pin_snap(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms)
                (unsigned long long)p->position, (unsigned long long)cut);
 }
 
-/* A group at rest is looked at every few seconds: that is soon enough. */
-void pins_slow(struct group *g)
+void pins_look(struct group *g)
 {
     struct list *next;
     for (struct list *l = g->pins.next; l != &g->pins; l = next) {
         struct pin *p = LIST_OF(l, struct pin, link);
         next = l->next;
-        if (!p->dropped && g->node->now >= p->expires_at) pin_let_go(p);
+        if (!p->dropped && group_due(g, p->expires_at)) pin_let_go(p);
     }
 }
 
@@ -103,25 +102,4 @@ void pins_drop(struct group *g)
 void pins_free(struct group *g)
 {
     while (!list_empty(&g->pins)) pin_end(LIST_OF(g->pins.next, struct pin, link));
-}
-
-uint32_t pins_of(const struct node *n, uint64_t cut)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < n->group_count; i++) count += pin_find(n->group[i], cut) != NULL;
-    return count;
-}
-
-static bool has_slots(const struct pin *p, uint16_t slot_lo, uint16_t slot_hi)
-{
-    return p && p->slot_lo <= slot_lo && slot_hi <= p->slot_hi;
-}
-
-/* Groups may have split or merged since: mostly it is where the slots are now. */
-struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi)
-{
-    struct pin *p = pin_find(n->group[n->slot_group[slot_lo]], cut);
-    for (uint32_t i = 0; i < n->group_count && !has_slots(p, slot_lo, slot_hi); i++)
-        p = pin_find(n->group[i], cut);
-    return has_slots(p, slot_lo, slot_hi) ? p : NULL;
 }

@@ -58,7 +58,6 @@ static void call_off(struct group *g)
     struct paxos_config config = g->config;
     paxos_installed(g->px, s->applied, s->last_valid, &config, g->config_id,
                     &(struct paxos_sink){group_emit, g});
-    g->tick_at = 0;
 }
 
 static void doubt(struct group *g, enum group_doubt how, const char *why)
@@ -82,7 +81,7 @@ void group_rebuild(struct group *g, const char *why)
 bool rebuild_unread(struct group *g)
 {
     group_rebuild(g, "its store cannot be read");
-    node_scrub(g->node);
+    g->node->seat->unreadable(g->node);
     return group_yields(g);
 }
 
@@ -109,9 +108,10 @@ static bool lay_down(struct group *g)
     return paxos_role(g->px) != PAXOS_LEADER;
 }
 
-void rebuild_slow(struct group *g)
+void rebuild_look(struct group *g)
 {
     if (!g->doubt) return;
+    group_busy(g);
     if (g->doubt == GROUP_DOUBTED) look_for_successor(g);
     if (paxos_installing(g->px)) {
         if (g->lone) call_off(g);

@@ -3,7 +3,7 @@
  * waiters (keys.c).
  *
  * For `call`, which brings it commands, and `fleet`, which makes, moves and ends it. It knows no
- * client and no request; what it has to tell goes through struct seat_hooks.
+ * client, no request and no other seat; what it has to tell goes through struct seat_hooks.
  *
  * It promises: what run.c answers may leave once its hold is HOLD_READY, and is then on disk at a
  * majority and not stale; HOLD_NOT_DONE means that it never will be done. */
@@ -24,6 +24,9 @@ struct seat_hooks {
     waits_wake *wake;                              /* a key was written that this one waits for */
     void (*txn_ended)(struct group *g, struct txn_id id);
     void (*job_written)(struct node *n);
+    void (*slots_changed)(struct node *n);
+    void (*unreadable)(struct node *n); /* the store */
+    void (*look)(struct alarm *group_look);
 };
 
 /* ---- agree.c ---- */
@@ -37,22 +40,20 @@ void cut_before(struct group *g);
 void cut_after(struct group *g);
 bool cut_holds(struct group *g);                       /* replies are held */
 bool cut_keeps(struct group *g, const struct hold *h); /* this one is */
-void cut_slow(struct group *g);
+void cut_look(struct group *g);
 void cut_era_end(struct group *g);
 
 /* ---- era.c ---- */
 void group_era_begin(struct group *g);
 void group_era_end(struct group *g);
+void group_eras_look(struct group *g);
 void group_fates_note(struct group *g, const struct paxos_entry *e, bool valid);
 int64_t group_time_ms(struct group *g);
 struct hold group_hold(struct group *g, uint64_t saw, bool wrote);
-enum hold_state group_hold_state(struct node *n, const struct hold *h);
+enum hold_state group_hold_state(struct group *g, const struct hold *h);
 
 /* ---- expire.c ---- */
 void group_expire(struct group *g);
-
-/* ---- flush.c ---- */
-void seats_flush(struct node *n);
 
 /* ---- group.c ---- */
 void group_emit(void *ctx, const struct paxos_effect *fx); /* ctx: the group; paxos' sink */
@@ -63,8 +64,7 @@ void group_free_learns(struct node *n); /* after the log: it forgets its reads *
 /* whole: what the payload is a part of, if it may be kept; else NULL. */
 void group_message(struct group *g, struct bytes payload, struct value *whole, uint16_t from);
 void group_synced(struct group *g, uint64_t lsn);
-void group_turn(struct group *g);   /* proposes the open batch, asks for reads */
-void group_settle(struct group *g); /* it rests: gives back what only a busy one needs */
+void group_turn(struct group *g); /* proposes the open batch, asks for reads */
 void group_step(struct group *g, struct paxos_event *ev);
 void group_free_dead_ballot(struct group *g); /* that binds a replica which does not lead */
 void group_configured(struct group *g);       /* looks whether the configuration changed */
@@ -94,7 +94,6 @@ void seat_wrote(struct group *g, const struct command *cmd, const struct cmd_arg
 void seat_wrote_key(struct group *g, struct bytes key);
 
 /* ---- life.c ---- */
-struct group *group_at(struct node *n, uint32_t id); /* made if it is not there */
 bool group_open(struct group *g, const struct shard_record *r, char *error, size_t error_size);
 void group_stop(struct group *g); /* the machine is gone; the shard stays */
 bool group_open_shard(struct group *g, char *error, size_t error_size);
@@ -118,11 +117,8 @@ void group_hand_over(struct group *g, uint16_t replica);
 void group_give_away(
     struct group *g); /* the leadership, to whoever is there and has most of the log */
 uint16_t group_home(const struct group *g); /* the node that is to lead; 0: no matter */
-void ring_route(struct node *n);            /* slots to groups, anew */
 void group_peer_lags(struct group *g, struct group_peer *gp); /* leader: it needs a snapshot */
 bool group_member_lives(const struct group *g, uint16_t node);
-/* Some other group has slots of this one, and not on disk yet. */
-bool group_is_heir(const struct group *g);
 /* Do the cluster's clients take this node for the master of that group's slots? */
 bool group_is_mine(const struct group *g);
 /* 0: not known. */
@@ -135,13 +131,11 @@ uint16_t group_master(const struct group *g);
 /* ---- pin.c ---- */
 /* A SNAP was applied here: the state as it is now is kept; or (ttl_ms 0) let go of. */
 void pin_snap(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms);
-void pins_slow(struct group *g); /* those whose time is over */
-void pins_drop(struct group *g); /* all of them: the replica leaves */
-void pins_free(struct group *g); /* the node ends */
-uint32_t pins_of(const struct node *n, uint64_t cut);
+void pins_look(struct group *g);                           /* those whose time is over */
+void pins_drop(struct group *g);                           /* all of them: the replica leaves */
+void pins_free(struct group *g);                           /* the node ends */
+struct pin *pin_find(const struct group *g, uint64_t cut); /* NULL: none */
 void pin_end(struct pin *p);
-/* That has all of them; NULL: none. */
-struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi);
 
 /* ---- rebuild.c ---- */
 /* The state of the replica here is not to be relied on; why, in a few words ("its store cannot be
@@ -156,7 +150,7 @@ bool rebuild_unread(struct group *g);
  * once some other replica could lead. */
 void rebuild_blind(struct group *g);
 void rebuild_over(struct group *g); /* it has another state now, or none */
-void rebuild_slow(struct group *g);
+void rebuild_look(struct group *g);
 
 /* ---- run.c ---- */
 #define REPLY_MAX                                                                                  \
@@ -209,11 +203,6 @@ void sample_command(struct node *n, const struct command *cmd, const struct cmd_
 void sample_chosen(struct group *g);
 void sample_cool(struct node *n); /* and sorts usage.hot, the hottest first */
 
-/* ---- scrub.c ---- */
-void scrub_init(struct node *n);
-void scrub_free(struct node *n);
-void scrub_slow(struct node *n);
-
 /* ---- trace.c ---- */
 struct timeline *trace_begin(const struct group *g, const struct command *cmd);
 void trace_end(struct timeline *t);
@@ -223,7 +212,7 @@ void trace_sent(struct group *g, uint64_t last, uint16_t node);
 void trace_synced(struct group *g, uint64_t lsn);
 void trace_accepted(struct group *g, uint64_t upto, uint16_t node);
 void trace_chosen(struct group *g, uint64_t position);
-void trace_report(struct node *n, const struct timeline *t, struct buf *out);
+void trace_report(const struct group *g, const struct timeline *t, struct buf *out);
 /* Lines of text, each ending in a line feed, and then a reply: as one array. */
 void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply);
 

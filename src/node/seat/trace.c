@@ -119,10 +119,10 @@ static void report_line(struct node *n, const struct timeline *t, struct buf *ou
 }
 
 /* What the leader knows, as text. */
-void trace_report(struct node *n, const struct timeline *t, struct buf *out)
+void trace_report(const struct group *g, const struct timeline *t, struct buf *out)
 {
     char text[160];
-    const struct group *g = n->group[t->group];
+    struct node *n = g->node;
     if (t->brief) {
         report_line(n, t, out);
         return;

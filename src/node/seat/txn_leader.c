@@ -44,16 +44,16 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     struct txn_id id;
     if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
-        bool quiet = g->alone_at || g->node->now < g->quiet_until;
+        bool quiet = g->alone_at || !group_due(g, g->quiet_until);
         if (quiet && !locks_find(&g->locks, id)) return false; /* (seed 35000739) */
     } else if (!g->locks.owners || MUTANT(MUTANT_TXN_BARLESS)) {
         return true;
     }
-    group_busy(g);
     if (g->locks.newest > g->node->txn_clock) g->node->txn_clock = g->locks.newest;
     bool only_counts = cmd->spread == CMD_SPREAD_FLUSH && tally_is_mixed(&g->shard->tally);
     if (cmd->flags & CMD_WALK || only_counts) return may_walk(g, came);
     bool may = txn_admits(&g->locks, cmd, a, g->node->now);
+    if (may) group_busy(g);
     if (!may && cmd->spread != CMD_SPREAD_NONE) (void)txn_quiet(g); /* FLUSHALL: all keys */
     return may;
 }
@@ -72,7 +72,7 @@ void txn_ran(struct group *g, const struct command *cmd, const struct cmd_args *
     }
     txn_evaluated(&g->locks, cmd, a, g->node->now);
     if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE) g->node->seat->txn_ended(g, id);
-    group_retry(g);
+    group_signal(g, CAUSE_LOCK);
 }
 
 /* Who is not prepared yet must try again: it may itself wait for one that this keeps out. */
@@ -80,6 +80,7 @@ bool txn_quiet(struct group *g)
 {
     struct lock_owner *next;
     g->quiet_until = g->node->now + QUIET_TIME;
+    group_busy(g);
     for (struct lock_owner *o = g->locks.first; o; o = next) {
         next = o->next;
         if (o->state == LOCK_OPEN) locks_drop(&g->locks, o);

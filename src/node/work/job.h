@@ -104,7 +104,7 @@ void tasks_init(struct node *n);
 void tasks_free(struct node *n); /* the node ends: kills workers, waits for nothing else */
 /* START, KILL, FENCE, DROP, KNOWN, FETCH and PIECE, from a node (perhaps this one). `m` borrows. */
 void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m);
-void tasks_slow(
+void tasks_look(
     struct node *n); /* about 20 times a second: reports, repeated fetches, forgetting */
 uint32_t tasks_slots(const struct node *n); /* attempts that this node runs at once; 0: none */
 /* For INFO and status: attempts that run or wait, bytes of outputs that are kept. */
@@ -119,10 +119,11 @@ struct tasks_load tasks_load(const struct node *n);
 void jobs_init(struct node *n);
 void jobs_free(struct node *n);
 void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m);
-void jobs_slow(struct node *n); /* about 20 times a second */
+void jobs_look(struct node *n);
+
 /* Handles what this node said to itself. True: there is more, for another turn. */
 bool jobs_turn(struct node *n);
 /* A command about jobs was evaluated at group 0, led here: there may be something new. */
-void jobs_look(struct node *n);
+void jobs_written(struct node *n);
 
 #endif

@@ -115,7 +115,7 @@ void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg 
     }
 }
 
-void fetch_slow(struct task_attempt *a)
+void fetch_look(struct task_attempt *a)
 {
     uint64_t now = a->node->now;
     for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNS; i++) {

@@ -73,7 +73,7 @@ struct owned {
     struct node *node;
     uint64_t id;
     bool begun, cancelled;
-    bool over;     /* of its machine: goes in the next slow turn */
+    bool over;     /* of its machine: goes in the next look */
     bool carrying; /* effects are being carried out, further down the stack */
     struct buf spec_bytes;
     struct job_spec spec; /* borrows spec_bytes */
@@ -98,7 +98,7 @@ void owned_step(struct owned *o, struct job_event ev);
 void owned_log(struct owned *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Asks which jobs there are, if it is time. */
-void jobs_look_now(struct node *n);
+void jobs_read(struct node *n);
 
 /* job_effects.c */
 void owned_carry(struct owned *o, const struct job_effect *fx);

@@ -353,21 +353,20 @@ static void orphans_came(void *ctx, struct outcome got)
 
 static void look_for_orphans(struct node *n)
 {
-    if (n->now < n->jobs->orphans_at) return;
-    n->jobs->orphans_at = n->now + LOOK_EVERY;
+    if (!node_every(n, &n->jobs->orphans_at, LOOK_EVERY)) return;
     jobs_ask(n, "synod|snapshot-read", &BYTES("ORPHANS"), 1, orphans_came, n);
 }
 
-void jobs_look(struct node *n)
+void jobs_written(struct node *n)
 {
     n->jobs->look = true;
 }
 
-void jobs_look_now(struct node *n)
+void jobs_read(struct node *n)
 {
     struct jobs *j = n->jobs;
-    if (!owns(n) || j->era != n->group[0]->era) return; /* the slow turn begins an ownership */
-    if (j->looking || (!j->look && n->now < j->look_at)) return;
+    if (!owns(n) || j->era != n->group[0]->era) return; /* jobs_look begins an ownership */
+    if (j->looking || (!j->look && !node_due(n, j->look_at))) return;
     j->look = false;
     j->looking = true;
     j->look_at = n->now + LOOK_EVERY;
@@ -435,7 +434,7 @@ static void resend(struct owned *o)
         }
 }
 
-static void owned_slow(struct owned *o, bool fence)
+static void owned_look(struct owned *o, bool fence)
 {
     if (o->ranges_at && o->node->now >= o->ranges_at) {
         o->ranges_at = 0;
@@ -451,7 +450,7 @@ static void owned_slow(struct owned *o, bool fence)
     owned_step(o, (struct job_event){.type = JOB_EV_TICK});
 }
 
-void jobs_slow(struct node *n)
+void jobs_look(struct node *n)
 {
     struct jobs *j = n->jobs;
     struct list *next;
@@ -463,8 +462,9 @@ void jobs_slow(struct node *n)
         if (!owns(n)) return;
     }
     for (uint16_t id = 1; id <= NODE_NODES_MAX; id++) look_at_node(n, id, &j->seen[id]);
-    jobs_look_now(n);
+    jobs_read(n);
     look_for_orphans(n);
+    if (!list_empty(&j->owned)) node_look_at(n, 0); /* their machines are driven by ticks */
     bool fence = n->now >= j->fence_at;
     if (fence) j->fence_at = n->now + FENCE_EVERY;
     for (struct list *l = j->owned.next; l != &j->owned; l = next) {
@@ -474,7 +474,7 @@ void jobs_slow(struct node *n)
             j->look = true; /* another owner may have ended it, or lost it again */
             owned_free(o);
         } else {
-            owned_slow(o, fence);
+            owned_look(o, fence);
         }
     }
 }

@@ -557,12 +557,12 @@ void tasks_free(struct node *n)
     n->tasks = NULL;
 }
 
-static void attempt_slow(struct task_attempt *a)
+static void attempt_look(struct task_attempt *a)
 {
     struct node *n = a->node;
     if (a->state == TASK_OPENS && !a->opening && n->now >= a->retry_at) open_now(a);
     if (a->state == TASK_RUNS && attempt_reduces(a)) {
-        fetch_slow(a);
+        fetch_look(a);
         if (!a->working && n->tasks->nursery) a->more = true; /* it may have said something */
     }
     if (a->state == TASK_RUNS || (a->state == TASK_STAGES && n->now >= a->retry_at))
@@ -571,7 +571,7 @@ static void attempt_slow(struct task_attempt *a)
     if (tells && n->now >= a->report_at) report(a);
 }
 
-static void job_slow(struct tasks *t, struct task_job *j, uint64_t now)
+static void job_look(struct tasks *t, struct task_job *j, uint64_t now)
 {
     struct list *next;
     if (now - j->heard_at > TASK_FORGET) {
@@ -583,17 +583,18 @@ static void job_slow(struct tasks *t, struct task_job *j, uint64_t now)
     }
     for (struct list *l = j->attempts.next; l != &j->attempts; l = next) {
         next = l->next;
-        attempt_slow(LIST_OF(l, struct task_attempt, link));
+        attempt_look(LIST_OF(l, struct task_attempt, link));
     }
 }
 
-void tasks_slow(struct node *n)
+void tasks_look(struct node *n)
 {
     struct list *next;
     if (!n->taking_part) return;
     for (struct list *l = n->tasks->jobs.next; l != &n->tasks->jobs; l = next) {
         next = l->next;
-        job_slow(n->tasks, LIST_OF(l, struct task_job, link), n->now);
+        node_look_at(n, 0);
+        job_look(n->tasks, LIST_OF(l, struct task_job, link), n->now);
     }
     fill_slots(n);
 }

@@ -174,7 +174,7 @@ void job_on_frame(struct peer *p, struct bytes payload)
 bool jobs_turn(struct node *n)
 {
     struct buf said = n->jobs->self;
-    if (n->jobs->look) jobs_look_now(n);
+    if (n->jobs->look) jobs_read(n);
     if (!said.size) return false;
     struct reader r = reader_of(buf_bytes(&said));
     n->jobs->self = (struct buf){0};

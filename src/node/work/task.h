@@ -155,7 +155,7 @@ size_t pairs_whole(struct bytes s, size_t max);
 /* job_fetch.c */
 /* Before a step: gives it what came, and asks for more. */
 void fetch_go_on(struct task_attempt *a);
-void fetch_slow(struct task_attempt *a);
+void fetch_look(struct task_attempt *a);
 void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg *m);
 void fetch_free(struct task_attempt *a);
 

@@ -1,5 +1,5 @@
 /* What checkers see of a node (node.h). */
-#include "node/seat/seat.h"
+#include "node/hall/hall.h"
 #include "base/assert.h"
 
 bool node_group(struct node *n, uint32_t group, struct node_group_view *out)
@@ -72,7 +72,7 @@ bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_
     }
 }
 
-void node_check(struct node *n)
+void seats_check(struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];

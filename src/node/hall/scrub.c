@@ -7,7 +7,7 @@
  * what they have, the store lets go of the file and of all that they have, in one step
  * (shard_mend). Where some group has no other replica the file stays, and what can be read of it is
  * served. */
-#include "node/seat/seat.h"
+#include "node/hall/hall.h"
 #include "base/mem.h"
 
 #define PASS        (86400ull * 1000 * MS) /* for all files */
@@ -156,14 +156,14 @@ static void mend(struct scrub *s)
     io_work(n->io, &s->work);
 }
 
-void scrub_slow(struct node *n)
+void scrub_look(struct node *n)
 {
     struct scrub *s = n->scrub;
     const struct engine *e = n->config.engine;
     if (s->busy || !n->taking_part || n->restart_asked || !e || !e->ops->scrub) return;
-    if (s->mends && !s->urgent && n->now >= s->mend_at) {
+    if (s->mends && !s->urgent && node_due(n, s->mend_at)) {
         mend(s);
-    } else if (n->now >= s->at) {
+    } else if (node_due(n, s->at)) {
         s->busy = true;
         s->rate = s->urgent ? RATE_URGENT : RATE;
         s->work = (struct io_work){.run = look_run, .done = look_done, .ctx = s, .batch = true};

@@ -1,6 +1,7 @@
 /* What the replicas of a node have in memory goes to the engine, one at a time. */
-#include "node/seat/seat.h"
+#include "node/hall/hall.h"
 
+#define LOOK_EVERY        (50 * MS)
 #define ENGINE_LOOK_EVERY (1000 * MS)
 #define MERGE_SHARE       4            /* of the engine's bytes is kept free for merging them, */
 #define MERGE_MAX         (1ull << 30) /* but no more than nearly every merge takes */
@@ -56,6 +57,7 @@ void seats_flush(struct node *n)
     if (n->applied_bytes == n->flush_bytes && !n->memory_over && !n->log_full &&
         !log_pressure(n->log, &oldest))
         return; /* nothing came, and nothing is left to do */
+    if (!node_every(n, &n->flush_at, LOOK_EVERY)) return;
     n->flush_bytes = n->applied_bytes;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
@@ -67,7 +69,10 @@ void seats_flush(struct node *n)
             largest = g;
     }
     n->memory_over = total > n->config.memory_bytes;
+    bool was_full = n->memory_full;
     n->memory_full = total > MEMORY_FULL * n->config.memory_bytes;
+    for (uint32_t i = 0; was_full && !n->memory_full && i < n->group_count; i++)
+        group_busy(n->group[i]);
     reserve_room(n, total);
     if (flushing) return; /* one at a time */
     bool begun = false;

@@ -1,0 +1,76 @@
+#include "node/hall/hall.h"
+#include "base/assert.h"
+#include "base/mem.h"
+
+struct group *group_at(struct node *n, uint32_t id)
+{
+    ASSERT(id < NODE_GROUPS_MAX);
+    if (id >= n->group_capacity) {
+        uint32_t capacity = n->group_capacity ? n->group_capacity : 16;
+        while (capacity <= id) capacity *= 2;
+        n->group = mem_realloc(n->group, capacity * sizeof *n->group);
+        n->group_capacity = capacity;
+    }
+    while (n->group_count <= id) {
+        struct group *g = mem_zalloc(sizeof *g);
+        g->node = n;
+        g->id = n->group_count;
+        list_init(&g->waiting);
+        list_init(&g->pins);
+        g->look.ring = n->seat->look;
+        group_busy(g);
+        n->group[n->group_count++] = g;
+    }
+    return n->group[id];
+}
+
+bool group_is_heir(const struct group *g)
+{
+    for (uint32_t i = 0; i < g->node->group_count; i++)
+        if (g->node->group[i]->heir == g) return true;
+    return false;
+}
+
+void ring_route(struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->row.state != RING_GROUP_SERVING) continue;
+        for (uint32_t s = g->row.slot_lo; s < g->row.slot_hi; s++) n->slot_group[s] = i;
+    }
+    /* A group that was born here, or took its neighbour over, has slots before the map says so. One
+     * that has more without a merge has yet to apply a split (seed 40000870). */
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        bool took = g->row.merge_id && g->slot_hi > g->row.slot_hi;
+        bool known = g->row.state == RING_GROUP_SERVING && !took;
+        if (known || !g->shard || g->dying || ring_is_merged_away(&g->row)) continue;
+        for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = i;
+    }
+    n->leader_epoch++;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        seat_wake_all(n->group[i]);
+        group_signal(n->group[i], CAUSE_ANY);
+    }
+}
+
+uint32_t pins_of(const struct node *n, uint64_t cut)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) count += pin_find(n->group[i], cut) != NULL;
+    return count;
+}
+
+static bool has_slots(const struct pin *p, uint16_t slot_lo, uint16_t slot_hi)
+{
+    return p && p->slot_lo <= slot_lo && slot_hi <= p->slot_hi;
+}
+
+/* Groups may have split or merged since: mostly it is where the slots are now. */
+struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi)
+{
+    struct pin *p = pin_find(n->group[n->slot_group[slot_lo]], cut);
+    for (uint32_t i = 0; i < n->group_count && !has_slots(p, slot_lo, slot_hi); i++)
+        p = pin_find(n->group[i], cut);
+    return has_slots(p, slot_lo, slot_hi) ? p : NULL;
+}
