@@ -174,6 +174,10 @@ enum mutant {
     MUTANT_DB_RESENT = 200,        /* what is sent again goes to where its client is by now */
     MUTANT_DB_ONE_LINE = 201,      /* who waits for a key stands behind those of other databases */
     MUTANT_DB_UNTOLD = 202, /* a transaction does not tell leaders which databases it writes to */
+    /* reads beside transactions, and walks in them */
+    MUTANT_TXN_SOFT =
+        210, /* who reads passes a transaction that has left the groups which it only read */
+    MUTANT_CUT_SOFT = 211, /* ... and so does a cut */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -155,6 +155,11 @@ void cut_snap(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TEXT_LOST);
         return;
     }
+    /* G8: like any reader it may not come before these, and it cannot wait: they try again. */
+    for (struct lock_owner *o = v->locks ? v->locks->first : NULL, *next; o; o = next) {
+        next = o->next;
+        if (o->firm && o->state == LOCK_OPEN && !MUTANT(MUTANT_CUT_SOFT)) locks_drop(v->locks, o);
+    }
     view_snap(v, cut, ttl_ms);
     reply_ok(out);
 }

@@ -518,8 +518,10 @@ void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_ar
     struct lock_owner *o = locks_find(l, id_of(a));
     struct txn_record r;
     struct buf record = {0};
-    if (!o || c->fn == txn_lock || c->fn == txn_holds || c->fn == txn_state) return;
-    if (c->fn == txn_prepare) {
+    if (!o || c->fn == txn_lock || c->fn == txn_state) return;
+    if (c->fn == txn_holds) {
+        if (session(l, o->id, number_of(a->v[3]))) locks_firm(o, now);
+    } else if (c->fn == txn_prepare) {
         if (o->state == LOCK_OPEN && o->token == number_of(a->v[3]))
             locks_advance(l, o, LOCK_PREPARED, a->v[4], now);
     } else if (c->fn == txn_decide) {

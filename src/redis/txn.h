@@ -7,7 +7,7 @@
  *                                          bulk: token:8, now_ms:8, newest start that was asked
  *                                          with here:8, rows (shard/rows.h); nil: what is watched
  *                                          was written to
- *   HOLDS txn token                        OK: all is still locked
+ *   HOLDS txn token                        OK: all is still locked, and now for readers too
  *   APPLY txn token effects items          the only group that writes: done, and over
  *   PREPARE txn token record               writes the row: now only its anchor's word ends it
  *   DECIDE txn                             at the anchor, which is prepared: commits. 1, or 0: no

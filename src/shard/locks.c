@@ -87,8 +87,11 @@ static struct lock_owner *owner_begin(struct locks *l, struct txn_id id, uint64_
                                       enum lock_state state)
 {
     struct lock_owner *o = mem_zalloc(sizeof *o);
-    *o = (struct lock_owner){
-        .id = id, .start = start, .token = ++l->tokens, .state = (uint8_t)state};
+    *o = (struct lock_owner){.id = id,
+                             .start = start,
+                             .token = ++l->tokens,
+                             .state = (uint8_t)state,
+                             .firm = state == LOCK_PREPARED};
     o->previous = l->last;
     *(l->last ? &l->last->next : &l->first) = o;
     l->last = o;
@@ -245,13 +248,21 @@ struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t sta
     return o;
 }
 
+void locks_firm(struct lock_owner *o, uint64_t now)
+{
+    if (!o->firm) o->firm_at = now;
+    o->firm = true;
+    o->at = now;
+}
+
 void locks_advance(struct locks *l, struct lock_owner *o, enum lock_state state,
                    struct bytes record, uint64_t now)
 {
     ASSERT(state <= LOCK_DECIDED && (int)state == o->state + 1);
     owner_record(o, record);
     o->state = (uint8_t)state;
-    o->at = o->prepared_at = now;
+    locks_firm(o, now);
+    o->firm = state == LOCK_PREPARED;
     if (state == LOCK_DECIDED || MUTANT(MUTANT_TXN_BARE)) let_go(l, o);
 }
 
@@ -272,14 +283,14 @@ bool locks_bar(const struct locks *l, struct bytes key, enum lock_mode mode)
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);
     if (mode == LOCK_SHARED)
-        while (k && k->owner->state == LOCK_OPEN) k = conflict(l, &i, NULL, k);
+        while (k && !k->owner->firm) k = conflict(l, &i, NULL, k);
     return k;
 }
 
-bool locks_prepared_by(const struct locks *l, uint64_t at)
+bool locks_firm_by(const struct locks *l, uint64_t at)
 {
     const struct lock_owner *o = l->first;
-    while (o && (o->state != LOCK_PREPARED || o->prepared_at > at)) o = o->next;
+    while (o && (!o->firm || o->firm_at > at)) o = o->next;
     return o;
 }
 

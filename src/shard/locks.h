@@ -39,12 +39,13 @@ struct lock; /* of one key, by one owner */
 
 struct lock_owner {
     struct txn_id id;
-    uint64_t start;       /* of its first try: who is older wins */
-    uint64_t token;       /* this owner's, and no other's in this table's life; never 0 */
-    uint64_t at;          /* when it last did something (the caller's clock) */
-    uint64_t prepared_at; /* PREPARED: since when; 0: since before this table */
-    uint64_t sees; /* OPEN: position of the last entry that it read of (the caller's; 0: none) */
+    uint64_t start;   /* of its first try: who is older wins */
+    uint64_t token;   /* this owner's, and no other's in this table's life; never 0 */
+    uint64_t at;      /* when it last did something (the caller's clock) */
+    uint64_t firm_at; /* since when; 0: since before this table */
+    uint64_t sees;    /* OPEN: position of the last entry that it read of (the caller's; 0: none) */
     uint8_t state;
+    bool firm; /* who reads what it writes must wait: it is prepared, or about to be (locks_firm) */
     struct bytes record; /* PREPARED, DECIDED: the record's bytes, the owner's copy */
     struct lock *locks;
     struct lock_owner *next, *previous; /* in struct locks, in the order in which they began */
@@ -92,15 +93,17 @@ struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t sta
 /* An open owner becomes prepared, or a prepared one decided (its locks are let go of). */
 void locks_advance(struct locks *l, struct lock_owner *o, enum lock_state state,
                    struct bytes record, uint64_t now);
+/* An open owner has evaluated, and wants no more locks. */
+void locks_firm(struct lock_owner *o, uint64_t now);
 void locks_drop(struct locks *l, struct lock_owner *o);
 
 /* Would a command of this group alone, which reads (or, exclusive, writes) the key, meet somebody's
- * lock? Who reads meets none of an open owner: nothing of that one's is there yet, so who reads now
- * comes before it. */
+ * lock? Who reads meets none of an owner that is not firm: nothing of that one's is there yet, so
+ * who reads now comes before it. */
 bool locks_bar(const struct locks *l, struct bytes key, enum lock_mode mode);
 
-/* Is somebody prepared who was so at that time? It ends soon, whoever is prepared later. */
-bool locks_prepared_by(const struct locks *l, uint64_t at);
+/* Is somebody firm who was so at that time? It ends soon, whoever is so later. */
+bool locks_firm_by(const struct locks *l, uint64_t at);
 
 void locks_check(const struct locks *l); /* asserts what must hold */
 

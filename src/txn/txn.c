@@ -117,6 +117,16 @@ static void voted(struct step *s)
     }
 }
 
+static void ask_holds(struct step *s, bool writes)
+{
+    struct txn *t = s->t;
+    bool asks = !MUTANT(MUTANT_TXN_UNREAD) && !(MUTANT(MUTANT_TXN_SKEW) && writers(t));
+    t->phase = writes ? TXN_FIRMING : TXN_HOLDING;
+    for (uint32_t i = 0; i < t->count; i++)
+        if (t->part[i].writes == writes && asks) ask(s, TXN_FX_HOLDS, i, false);
+    if (!t->open) held(s);
+}
+
 /* All that was asked is answered. */
 static void go_on(struct step *s)
 {
@@ -126,6 +136,7 @@ static void go_on(struct step *s)
         t->phase = TXN_EVALUATING;
         emit(s, (struct txn_effect){.type = TXN_FX_EVALUATE});
         break;
+    case TXN_FIRMING: ask_holds(s, false); break;
     case TXN_HOLDING: held(s); break;
     case TXN_VOTING: voted(s); break;
     case TXN_FINISHING:
@@ -140,13 +151,9 @@ static void evaluated(struct step *s)
 {
     struct txn *t = s->t;
     ASSERT(t->phase == TXN_EVALUATING);
-    t->phase = TXN_HOLDING;
     for (uint32_t i = t->count; i-- > 0 && !t->part[t->anchor].writes;)
         if (t->part[i].writes) t->anchor = i;
-    bool asks = !MUTANT(MUTANT_TXN_UNREAD) && !(MUTANT(MUTANT_TXN_SKEW) && writers(t));
-    for (uint32_t i = 0; i < t->count; i++)
-        if (!t->part[i].writes && asks) ask(s, TXN_FX_HOLDS, i, false);
-    if (!t->open) go_on(s);
+    ask_holds(s, writers(t) && writers(t) < t->count && !MUTANT(MUTANT_TXN_SOFT));
 }
 
 /* Applied by the only writer. Who was only read lets go. */

@@ -8,7 +8,8 @@
  * (Gray and Lamport, "Consensus on Transaction Commit", 2006, section 3: the coordinator's decision
  * replicated).
  *
- *   LOCK all -> EVALUATE (-> LOCK more, EVALUATE ...) -> HOLDS at the groups that are only read
+ *   LOCK all -> EVALUATE (-> LOCK more, EVALUATE ...) -> if any is only read: HOLDS at those
+ *   that write, then at the others
  *   (an open one: begins with no parts, EVALUATING, and gets them by and by)
  *     none is written to                                               -> answer
  *     one:  APPLY there                                                -> answer
@@ -34,6 +35,7 @@
 enum txn_phase {
     TXN_LOCKING,
     TXN_EVALUATING,
+    TXN_FIRMING, /* where some are only read: first those that write keep readers out (G8) */
     TXN_HOLDING,
     TXN_VOTING,
     TXN_RESOLVING,

@@ -754,3 +754,52 @@ TEST(no_snapshot_is_made_for_a_client_that_has_hung_up)
     client_says(client_open(&c, 0), "SNAPSHOT LIST", "*0\r\n");
     cluster_deinit(&c);
 }
+
+static bool sees_c(struct cluster *c, struct client *k, int how)
+{
+    struct buf got = {0};
+    if (how == 2) {
+        struct snapshot s = create(k);
+        scan_all(c, &s, 0, 1, print_record, &got);
+    } else {
+        client_say(k, how ? "KEYS c" : "GET c");
+        (void)client_reply(k, &got);
+    }
+    bool sees = memchr(got.data, 'c', got.size);
+    buf_deinit(&got);
+    return sees;
+}
+
+/* G8. T reads b and writes c; an older one takes b from it and writes it. If T commits it was
+ * first, so whoever comes after that write must find c. */
+TEST(nobody_reads_past_a_transaction_that_has_left_what_it_only_read)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    uint32_t commits = 0;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 10000);
+    uint32_t of_b = cluster_leader(&c, 0), of_c = cluster_leader(&c, 1), third = 3 - of_b - of_c;
+    assert_int_not_equal(of_b, of_c);
+    world_link(c.w, third, of_c)->latency_ns = 80 * MILLISECOND;
+    struct client *t = client_open(&c, third), *older = client_open(&c, of_b);
+    for (int i = 0; i < 3 * 10; i++) {
+        client_say(older, "DEL b c");
+        (void)client_reply(older, &reply);
+        client_says(older, "BEGIN", "+OK\r\n");
+        cluster_run(&c, 100);
+        client_says(t, "BEGIN", "+OK\r\n");
+        client_says(t, "GET b", "$-1\r\n");
+        client_says(t, "SET c c", "+OK\r\n");
+        client_say(t, "COMMIT");
+        cluster_run(&c, (uint64_t)(i / 3) * 18);
+        client_says(older, "SET b 1", "+OK\r\n");
+        client_says(older, "COMMIT", "+OK\r\n");
+        bool sees = sees_c(&c, older, i % 3);
+        assert_int_equal(client_reply(t, &reply).data[0] == '+', sees);
+        commits += sees;
+    }
+    assert_in_range(commits, 5, 25);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}

@@ -107,7 +107,8 @@ TEST(a_transaction_is_followed_through_its_groups)
                     "ANSWER",
                     "301", "+OK\r\n");
         client_says(k, "DEL b", ":1\r\n");
-        expect_path(k, "DEL a b", "TRY LOCK(3) LOCK(0) EVALUATE HOLDS(0) APPLY(3) ANSWER FINISH(0)",
+        expect_path(k, "DEL a b",
+                    "TRY LOCK(3) LOCK(0) EVALUATE HOLDS(3) HOLDS(0) APPLY(3) ANSWER FINISH(0)",
                     NULL, ":1\r\n");
         expect_path(k, "MGET a c",
                     "TRY LOCK(3) LOCK(1) EVALUATE HOLDS(3) HOLDS(1) ANSWER "

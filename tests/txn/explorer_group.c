@@ -154,6 +154,7 @@ static void table_load_owner(uint32_t g, uint32_t t)
             locks_take(&table, id_of_txn(t), start_of_txn(t), buf_bytes(&items), 0) == LOCKS_TAKEN;
         ASSERT(taken);
         locks_find(&table, id_of_txn(t))->sees = o->sees;
+        locks_find(&table, id_of_txn(t))->firm = o->firm;
         buf_deinit(&items);
     } else {
         bool sound = txn_record_get(record, &r);
@@ -210,6 +211,7 @@ static void table_store(uint32_t g)
         if (!o) continue;
         x->state = (uint8_t)(o->state + 1);
         x->record = pool_id(o->record);
+        x->firm = o->firm && o->state == LOCK_OPEN;
         x->sees = o->state == LOCK_OPEN ? (uint8_t)o->sees : 0;
         if (o->state == LOCK_OPEN) /* who has the key to itself */
             x->exclusive = taken(g);
@@ -387,8 +389,7 @@ static void evaluate(struct xask *a, const struct cmd_args *args)
         log_add(a->group, a->txn);
         from.saw = w->group[a->group].pending;
     }
-    if (a->kind != LOCK && a->kind != HOLDS && a->kind < APPEND)
-        txn_evaluated(&table, command[a->kind], args, 0);
+    if (a->kind != LOCK && a->kind < APPEND) txn_evaluated(&table, command[a->kind], args, 0);
     if (a->kind < APPEND) from.saw = (uint32_t)txn_saw(&table, command[a->kind], args, from.saw);
     a->place = (uint8_t)from.saw;
     a->stage = from.saw && !MUTANT(MUTANT_REPLY_BEFORE_CHOSEN) ? HELD : ANSWERED;

@@ -14,6 +14,7 @@ foreach name, args : {
     'read and written': ['--access', 'ww,rw', '--crashes', '1', '--changes', '1', '--losses', '0'],
     'commands': ['--access', 'ww,a.,.g', '--crashes', '0', '--changes', '1', '--losses', '0'],
     'read before it is chosen': ['--access', 'rw,a.,g.', '--crashes', '1', '--changes', '1', '--losses', '1'],
+    'read behind a lost lock': ['--access', 'rw,a.,.g', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'three groups': ['--groups', '3', '--access', 'rww', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'opened': ['--open', '1', '--access', 'ww', '--crashes', '1', '--changes', '1', '--losses', '1'],
     'two opened': ['--open', '1', '--access', 'ww,rw', '--crashes', '1', '--changes', '1', '--losses', '0'],

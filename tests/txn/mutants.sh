@@ -21,6 +21,7 @@ found 113 "who reads passes who is prepared" "$explorer" --mutant 113 --access w
 found 100 "forgotten before all know"      "$explorer" --mutant 100 $one
 found 101 "who writes does not ask where it only read" "$explorer" --mutant 101 --access rw,wr --crashes 0 --changes 0 --losses 0
 found 107 "holds, and what it read may be lost" "$explorer" --mutant 107 --access rw,a.,g. --crashes 0 --changes 1 --losses 0
+found 210 "who reads passes who has left what it read" "$explorer" --mutant 210 --access rw,a.,.g --crashes 0 --changes 1 --losses 0
 found 106 "who is in doubt asks the anchor alone" "$explorer" --mutant 106 $one
 
 "$explorer" $one || survivors=$((survivors + 1))

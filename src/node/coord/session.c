@@ -240,15 +240,8 @@ static void still_locked(void *ctx, struct outcome got)
  * hear of it. */
 static void ask_again(struct transaction *t)
 {
-    for (uint32_t i = 0; i < t->parts && transaction_idle(t); i++) {
-        struct buf id = {0}, token = {0};
-        txn_put_id(&id, t->id);
-        buf_u64(&token, t->part[i].token);
-        t->open++;
-        call_ask(t->node, t->part[i].group, "synod|holds",
-                 (struct bytes[]){buf_bytes(&id), buf_bytes(&token)}, 2, still_locked, t);
-        buf_deinit(&id), buf_deinit(&token);
-    }
+    for (uint32_t i = 0; i < t->parts && transaction_idle(t); i++)
+        transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, still_locked);
 }
 
 /* ---- its end ---- */

@@ -230,6 +230,19 @@ static struct bytes next_items(struct part *p)
     return left;
 }
 
+void transaction_read(struct transaction *t, uint32_t i, struct bytes lo, struct bytes hi,
+                      call_done *done)
+{
+    struct buf b = {0};
+    txn_put_id(&b, t->id);
+    buf_u64(&b, t->start), buf_u64(&b, t->part[i].token), buf_u64(&b, 0);
+    struct bytes arg[8] = {{b.data, 16}, {b.data + 16, 8}, {b.data + 24, 8}, lo,
+                           hi,           {b.data + 32, 8}};
+    t->open++;
+    call_ask(t->node, t->part[i].group, "synod|lock", arg, 8, done, t);
+    buf_deinit(&b);
+}
+
 static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
 {
     struct part *p = &t->part[i];

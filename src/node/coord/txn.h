@@ -111,6 +111,10 @@ void transaction_retry(struct transaction *t);
 /* `reply` is what the client is told of its command. */
 void transaction_answer(struct transaction *t);
 
+/* Beside the machine: a LOCK for no more keys, which reads [lo, hi), if that is not empty. `done`
+ * gets t, and counts t->open down. */
+void transaction_read(struct transaction *t, uint32_t part, struct bytes lo, struct bytes hi,
+                      call_done *done);
 /* It is looked at then, at the latest. */
 void transaction_look_at(struct transaction *t, uint64_t at);
 /* It carries this request out from now on. */

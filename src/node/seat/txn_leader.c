@@ -35,7 +35,7 @@ static bool items_are_here(const struct group *g, struct bytes items)
  * It waits for nobody who is prepared later, and nobody waits for it. */
 static bool may_walk(struct group *g, uint64_t came)
 {
-    return MUTANT(MUTANT_WALK_UNDECIDED) || !locks_prepared_by(&g->locks, came);
+    return MUTANT(MUTANT_WALK_UNDECIDED) || !locks_firm_by(&g->locks, came);
 }
 
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
@@ -65,14 +65,9 @@ void txn_ran(struct group *g, const struct command *cmd, const struct cmd_args *
     if (cmd->kind == CMD_IS_FORGET) txn_evaluated(&g->locks, cmd, a, g->node->now);
     if (!one || cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET)
         return;
-    if (cmd->kind == CMD_IS_HOLDS) {
-        struct lock_owner *o = locks_find(&g->locks, id);
-        if (o) o->at = g->node->now;
-        return;
-    }
     txn_evaluated(&g->locks, cmd, a, g->node->now);
     if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE) g->node->seat->txn_ended(g, id);
-    group_signal(g, CAUSE_LOCK);
+    if (cmd->kind != CMD_IS_HOLDS) group_signal(g, CAUSE_LOCK);
 }
 
 /* Who is not prepared yet must try again: it may itself wait for one that this keeps out. */
