@@ -178,6 +178,10 @@ enum mutant {
     MUTANT_TXN_SOFT =
         210, /* who reads passes a transaction that has left the groups which it only read */
     MUTANT_CUT_SOFT = 211, /* ... and so does a cut */
+    MUTANT_WALK_PHANTOM =
+        212, /* a command makes a key beside a transaction that has walked over all */
+    MUTANT_WALK_BESIDE = 213, /* ... or another transaction does */
+    MUTANT_STAGE_SWEPT = 214, /* what a copy has staged is swept while it is under way */
 };
 
 #ifdef SYNOD_MUTANTS

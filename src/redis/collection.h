@@ -63,8 +63,8 @@ static inline struct bytes collection_member(struct bytes key)
 uint64_t collection_bytes(struct view *v, const struct object *o);
 
 #define COLLECTION_ERR_COPY                                                                        \
-    "ERR the key is larger than 32 MiB, the limit of what can be copied or moved to another "      \
-    "slot; nothing was changed. RENAME takes any size if both names have the same {tag}"
+    "ERR the key is larger than 32 MiB, and was made in this transaction, or not all nodes "       \
+    "are upgraded; it was not copied. RENAME takes any size if both names have the same {tag}"
 
 /* Gives `to`'s key a copy of what `from` has, its expiry too. False: missed, or answered: it is too
  * large. */

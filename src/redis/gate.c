@@ -1,4 +1,6 @@
 #include "redis/gate.h"
+#include "redis/txn.h"
+#include "redis/walk.h"
 #include "redis/users.h"
 #include "redis/multi.h"
 #include "redis/once.h"
@@ -59,11 +61,17 @@ static bool may_queue(const struct command *c, struct reply *out)
                   c->name);
 }
 
+/* Not between BEGIN and COMMIT: all writers would wait for a client. */
+static bool may_walk(const struct gate *g, const struct command *c)
+{
+    return walk_takes(c) && g->level >= TXN_WIDE_LEVEL;
+}
+
 static bool may_go(const struct gate *g, const struct command *c, const struct command *inner,
                    struct reply *out)
 {
     switch (g->way) {
-    case GATE_MULTI: return inner->kind == CMD_IS_EXEC || may_queue(c, out);
+    case GATE_MULTI: return inner->kind == CMD_IS_EXEC || may_walk(g, c) || may_queue(c, out);
     case GATE_BEGIN:
         if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
             return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);
@@ -86,7 +94,8 @@ static bool may_call(const struct gate *g, const struct command *c, const struct
         return REFUSE("ERR Unknown Redis command called from script");
     if (!command_arity_fits(c, a))
         return REFUSE("ERR Wrong number of args calling Redis command from script");
-    if (!(c->flags & CMD_SCRIPTED) && (!multi_takes(c) || c->flags & CMD_NOSCRIPT))
+    if (!(c->flags & CMD_SCRIPTED) && !may_walk(g, c) &&
+        (!multi_takes(c) || c->flags & CMD_NOSCRIPT))
         return REFUSE("ERR This Redis command is not allowed from script");
     if (g->read_only && c->flags & (CMD_WRITE | CMD_PUBLISH))
         return REFUSE("ERR Write commands are not allowed from read-only scripts.");

@@ -1,6 +1,7 @@
 /* Commands that concern keys of any type: existence, expiry, renaming, and what OBJECT and MEMORY
  * tell. */
 #include "base/assert.h"
+#include "redis/stage.h"
 #include "redis/content.h"
 #include "redis/collection.h"
 #include "redis/database.h"
@@ -220,8 +221,9 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
                           struct reply *out)
 {
     struct contents c = {0};
-    if (from->maps) {
-        if (!collection_copy(v, from, to, out)) return false;
+    bool staged = stage_copy(v, from, to);
+    if (staged || from->maps) {
+        if (!staged && !collection_copy(v, from, to, out)) return false;
         fields_index(v, to->key);
         return !v->missed;
     }

@@ -1,4 +1,5 @@
 #include "redis/multi.h"
+#include "redis/walk.h"
 #include "redis/database.h"
 #include "redis/object.h"
 #include "redis/resp.h"
@@ -152,10 +153,10 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
         }
         const struct command *c =
             multi_get_command(a->v[i], &inner, &storage) ? command_find(&inner, NULL) : NULL;
-        if (!c || !(multi_takes(c) || c->kind == CMD_IS_SELECT))
+        if (!c || !(multi_takes(c) || walk_takes(c) || c->kind == CMD_IS_SELECT))
             reply_error(out, ERR_BAD_ITEM);
         else if (command_check_arity(c, &inner, out))
-            c->fn ? command_run(c, v, &inner, out) : run_select(v, &inner, out);
+            c->fn ? command_run_inner(c, v, &inner, out) : run_select(v, &inner, out);
     }
     buf_deinit(&storage);
 }

@@ -284,16 +284,17 @@ static bool count_one(void *ctx, uint64_t place, const struct object *o)
     return true;
 }
 
-static bool reads_all(const struct user *u, uint8_t db)
+bool scan_reads_all(const struct view *v)
 {
-    return !u || (u->selector->of_all & NEED_READ && u->selector->databases >> db & 1);
+    const struct user *u = v->user;
+    return !u || (u->selector->of_all & NEED_READ && u->selector->databases >> v->db & 1);
 }
 
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     int64_t count = 0;
     (void)a;
-    if (reads_all(v->user, v->db))
+    if (scan_reads_all(v))
         reply_i64(out, view_keys(v));
     else if (scan_slots(v, scan_slot_place(v->slot_lo), v->slot_hi, count_one, &count))
         reply_i64(out, count);

@@ -68,6 +68,8 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
  * a seek or two for each slot and database with keys. */
 uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end);
 
+bool scan_reads_all(const struct view *v); /* its user may, in its database */
+
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out);

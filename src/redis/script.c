@@ -30,7 +30,7 @@ static void in_item(void *ctx, const struct command *c, const struct cmd_args *a
 {
     uint32_t *flags = ctx;
     (void)a;
-    *flags |= c->flags;
+    *flags |= c->flags | (c->spread ? CMD_WALK : 0);
 }
 
 static uint32_t flags_in(const struct command *c, const struct cmd_args *a)
@@ -45,7 +45,7 @@ static uint32_t flags_in(const struct command *c, const struct cmd_args *a)
 
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a)
 {
-    return flags_in(c, a) & (CMD_SCRIPT | CMD_PUBLISH);
+    return flags_in(c, a) & (CMD_SCRIPT | CMD_PUBLISH | CMD_WALK);
 }
 
 bool script_is_in(const struct command *c, const struct cmd_args *a)

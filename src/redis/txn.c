@@ -1,4 +1,6 @@
 #include "redis/txn.h"
+#include "redis/stage.h"
+#include "redis/walk.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "redis/job.h"
@@ -269,8 +271,12 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_u64(&answer, o->token);
     buf_u64(&answer, (uint64_t)v->now_ms);
     buf_u64(&answer, v->locks->newest);
-    if (a->v[5].size)
-        r.failed = !rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0, TXN_ROWS, &answer);
+    if (walk_is_page(a->v[5]))
+        r.failed = !walk_page(v, a->v[5], &answer);
+    else if (a->v[5].size)
+        r.failed =
+            !rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
+                         TXN_ROWS < v->effects_max / 2 ? TXN_ROWS : v->effects_max / 2, &answer);
     else
         locks_items(a->v[9], read_item, &r);
     if (!r.failed) reply_bulk(out, buf_bytes(&answer));
@@ -283,6 +289,14 @@ void txn_holds(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_ok(out);
     else
         reply_error(out, TXN_LOST);
+}
+
+static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (!session_of(v, a))
+        reply_error(out, TXN_LOST);
+    else if (!stage_rows(v, a->v[4], a->v[5], a->v[6], out))
+        reply_error(out, ERR_BAD);
 }
 
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -485,7 +499,7 @@ bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args 
     struct cmd_args request;
     if (c->fn == txn_lock) return lock_admits(l, a, now);
     if (!l->owners || txn_is(c)) return true;
-    if (!l->held && c->first) return true;
+    if (!l->held && !l->walkers && c->first) return true;
     if (bars_row(l, c, a)) return false;
     if (c->flags & CMD_SYSTEM) return true;
     c = once_request(c, a, &request);
@@ -519,7 +533,9 @@ void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_ar
     struct txn_record r;
     struct buf record = {0};
     if (!o || c->fn == txn_lock || c->fn == txn_state) return;
-    if (c->fn == txn_holds) {
+    if (c->fn == txn_stage) {
+        o->at = now;
+    } else if (c->fn == txn_holds) {
         if (session(l, o->id, number_of(a->v[3]))) locks_firm(o, now);
     } else if (c->fn == txn_prepare) {
         if (o->state == LOCK_OPEN && o->token == number_of(a->v[3]))
@@ -582,6 +598,7 @@ const struct command txn_commands[] = {
     TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "The same, where it needs no room"),
     TXN("prepared", 3, CMD_READONLY, txn_prepared, "Is it prepared, or will it ever be?"),
     TXN("resolve", 3, CMD_WRITE, txn_resolve, "What was decided?", .kind = CMD_IS_RESOLVE),
+    TXN("stage", 7, CMD_WRITE | CMD_DENYOOM, txn_stage, "Rows of a copy, ahead of it"),
     TXN("state", 3, CMD_READONLY, txn_state, "What is known of it?", .kind = CMD_IS_STATE),
 };
 const size_t txn_command_count = sizeof txn_commands / sizeof *txn_commands;

@@ -8,6 +8,7 @@
  *                                          with here:8, rows (shard/rows.h); nil: what is watched
  *                                          was written to
  *   HOLDS txn token                        OK: all is still locked, and now for readers too
+ *   STAGE txn token ...                    redis/stage.h
  *   APPLY txn token effects items          the only group that writes: done, and over
  *   PREPARE txn token record               writes the row: now only its anchor's word ends it
  *   DECIDE txn                             at the anchor, which is prepared: commits. 1, or 0: no
@@ -36,6 +37,7 @@
 #include "shard/locks.h"
 
 #define TXN_LOST        "TXNLOST the transaction holds no locks here any more"
+#define TXN_WIDE_LEVEL  2            /* of walks and staged copies */
 #define TXN_OBJIDS      (1ull << 63) /* of objects that a coordinator makes; real ones come later */
 #define TXN_ROWS        (1u << 20)   /* bytes of rows in an answer, or so */
 #define TXN_OBJECTS_MAX 0x7fffu      /* in one group: an entry may have twice as many */
@@ -90,7 +92,7 @@ static inline enum lock_mode txn_mode(const struct command *c)
 /* Of what is locked. */
 static inline uint16_t txn_slot(enum lock_mode mode, struct bytes key)
 {
-    return mode == LOCK_RECORD ? be16_get(key.data) : slot_of(key);
+    return mode >= LOCK_RECORD ? be16_get(key.data) : slot_of(key);
 }
 /* The key of the row of the engine that the command is about, beside its keys: the row of a token
  * (redis/once.h), or of a job (redis/job.h). A transaction locks it as a LOCK_RECORD, and a command

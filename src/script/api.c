@@ -1,5 +1,6 @@
 /* The table `redis`. */
 #include "base/mem.h"
+#include "redis/walk.h"
 #include "redis/user.h"
 #include "redis/events.h"
 #include "script/internal.h"
@@ -112,7 +113,7 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     if (!v->missed) {
         v->reply = &e->reply;
         v->reply_max = e->limits.memory;
-        command_run(c, v, a, &out);
+        command_run_inner(c, v, a, &out);
         v->reply = reply;
         v->reply_max = reply_max;
     }

@@ -33,6 +33,8 @@
 #define KEYS_TXN         0x02
 #define KEYS_SCRIPT      0x03
 #define KEYS_JOB         0x04
+#define KEYS_PAGE        0x05 /* these two are never stored: redis/walk.h, redis/stage.h */
+#define KEYS_COPY        0x06
 #define KEYS_META        'm'
 #define KEYS_ONCE        'o'
 #define KEYS_SUB         's'

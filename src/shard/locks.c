@@ -44,7 +44,7 @@ bool locks_items_sound(struct bytes items)
     while (reader_left(&r)) {
         uint8_t mode = reader_u8(&r);
         struct bytes key = reader_blob(&r);
-        if (r.bad || mode > LOCK_RECORD || (mode == LOCK_RECORD && key.size < 2)) return false;
+        if (r.bad || mode > LOCK_GROUP || (mode >= LOCK_RECORD && key.size < 2)) return false;
     }
     return true;
 }
@@ -127,7 +127,7 @@ static struct lock **bucket_of(const struct locks *l, uint64_t hash)
 /* The first of the item's key, or the one that follows `after`. */
 static struct lock *lock_next(const struct locks *l, const struct item *i, const struct lock *after)
 {
-    if (!l->held) return NULL;
+    if (!l->held || i->mode == LOCK_GROUP) return NULL;
     struct lock *k = after ? after->chain : *bucket_of(l, i->hash);
     while (k && (k->hash != i->hash || !bytes_equal(bytes_of(k->key, k->size), i->key)))
         k = k->chain;
@@ -179,6 +179,12 @@ static void grow(struct locks *l)
 
 static void hold(struct locks *l, struct lock_owner *o, const struct item *i)
 {
+    o->writes |= i->mode == LOCK_EXCLUSIVE;
+    if (i->mode == LOCK_GROUP) {
+        l->walkers += !o->walks;
+        o->walks = true;
+        return;
+    }
     struct lock *k = lock_of(l, i, o);
     if (k) {
         if (i->mode > k->mode) k->mode = (uint8_t)i->mode;
@@ -205,21 +211,46 @@ static void let_go(struct locks *l, struct lock_owner *o)
         l->held--;
     }
     o->locks = NULL;
+    l->walkers -= o->walks;
+    o->walks = o->writes = false;
 }
 
 /* ---- what owners do ---- */
+
+static bool goes_first(const struct lock_owner *o, const struct lock_owner *asks)
+{
+    return o->state != LOCK_OPEN || older(o, asks);
+}
+
+/* Who has all keys and who writes one are in each other's way. False: one of these goes first; else
+ * they are dropped. */
+static bool clear_group(struct locks *l, const struct lock_owner *asks)
+{
+    for (int drops = 0; drops < 2; drops++)
+        for (struct lock_owner *o = l->first, *next; o; o = next) {
+            next = o->next;
+            bool meet = (asks->walks && o->writes) || (asks->writes && o->walks);
+            if (!meet || txn_equal(o->id, asks->id) || MUTANT(MUTANT_WALK_BESIDE)) continue;
+            if (goes_first(o, asks)) return false;
+            if (drops) locks_drop(l, o);
+        }
+    return true;
+}
 
 enum locks_result locks_take(struct locks *l, struct txn_id id, uint64_t start, struct bytes items,
                              uint64_t now)
 {
     struct lock_owner *o = locks_find(l, id);
-    const struct lock_owner asks = {.id = id, .start = o ? o->start : start};
+    struct lock_owner asks = {.id = id, .start = o ? o->start : start};
     struct reader r = reader_of(items);
 
     ASSERT(!o || o->state == LOCK_OPEN);
-    for (struct item i; item_next(&r, &i);)
+    for (struct item i; item_next(&r, &i);) {
+        asks.walks |= i.mode == LOCK_GROUP, asks.writes |= i.mode == LOCK_EXCLUSIVE;
         for (struct lock *k = NULL; (k = conflict(l, &i, o, k));)
-            if (k->owner->state != LOCK_OPEN || older(k->owner, &asks)) return LOCKS_WAIT;
+            if (goes_first(k->owner, &asks)) return LOCKS_WAIT;
+    }
+    if ((asks.walks || l->walkers) && !clear_group(l, &asks)) return LOCKS_WAIT;
 
     if (!o) o = owner_begin(l, id, start, LOCK_OPEN);
     o->at = now;
@@ -279,6 +310,7 @@ void locks_drop(struct locks *l, struct lock_owner *o)
 
 bool locks_bar(const struct locks *l, struct bytes key, enum lock_mode mode)
 {
+    if (l->walkers && mode == LOCK_EXCLUSIVE && !MUTANT(MUTANT_WALK_PHANTOM)) return true;
     if (!l->held) return false; /* as nearly always: no hash is needed */
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);
@@ -322,13 +354,16 @@ static uint32_t owner_check(const struct locks *l, const struct lock_owner *o)
 void locks_check(const struct locks *l)
 {
     const struct lock_owner *last = NULL;
-    uint32_t owners = 0, held = 0, chained = 0;
+    uint32_t owners = 0, held = 0, chained = 0, walkers = 0;
     for (const struct lock_owner *o = l->first; o; last = o, o = o->next, owners++) {
         ASSERT(o->previous == last);
         held += owner_check(l, o);
+        walkers += o->walks;
+        ASSERT(!o->writes || l->walkers == o->walks);
     }
     for (uint32_t b = 0; l->bucket && b <= l->mask; b++)
         for (const struct lock *k = l->bucket[b]; k; k = k->chain) chained++;
+    ASSERT(l->walkers == walkers);
     ASSERT(l->last == last && l->owners == owners && l->ids.count <= owners);
     ASSERT((l->mask & (l->mask + 1)) == 0);
     ASSERT(l->held == held && chained == held && held <= (l->bucket ? l->mask + 1 : 0));

@@ -31,8 +31,10 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
     return a.who == b.who && a.seq == b.seq;
 }
 
-/* RECORD: exclusive too, of no user's key but of a row of the engine, which is named by its key. */
-enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD };
+/* RECORD: exclusive too, of no user's key but of a row of the engine, which is named by its key.
+ * GROUP: shared, of all keys, also those that are not there; it is named by a slot:2 of the group.
+ */
+enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 
 struct lock; /* of one key, by one owner */
@@ -45,6 +47,7 @@ struct lock_owner {
     uint64_t firm_at; /* since when; 0: since before this table */
     uint64_t sees;    /* OPEN: position of the last entry that it read of (the caller's; 0: none) */
     uint8_t state;
+    bool walks, writes; /* it has LOCK_GROUP; some LOCK_EXCLUSIVE */
     bool firm; /* who reads what it writes must wait: it is prepared, or about to be (locks_firm) */
     struct bytes record; /* PREPARED, DECIDED: the record's bytes, the owner's copy */
     struct lock *locks;
@@ -56,7 +59,7 @@ struct locks {
     struct lock_owner *first, *last; /* all owners */
     struct map ids;                  /* the owners, by a hash of their id */
     uint32_t owners;
-    uint32_t held; /* locks, of all owners. 0: every key is free */
+    uint32_t held, walkers; /* locks of all owners; who has LOCK_GROUP. Both 0: every key is free */
     struct lock **bucket;
     uint32_t mask;
     uint64_t newest; /* the greatest start that was asked with: the caller's (redis/txn.h) */

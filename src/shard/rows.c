@@ -367,6 +367,15 @@ bool rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
     return result != VIEW_MISS;
 }
 
+void rows_encode_one(struct bytes key, struct bytes value, struct buf *out)
+{
+    struct buf end = {0};
+    buf_blob(out, key), buf_blob(out, key_above(&end, key));
+    buf_u32(out, 1);
+    buf_blob(out, key), buf_blob(out, value);
+    buf_deinit(&end);
+}
+
 /* ---- as a view's source ---- */
 
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)

@@ -28,6 +28,9 @@ bool rows_add(struct rows *r, struct reader *in, bool keys);
 bool rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse, size_t bytes_max,
                  struct buf *out);
 
+/* The same of one row that is not stored, but computed. */
+void rows_encode_one(struct bytes key, struct bytes value, struct buf *out);
+
 /* As view_source says. A range that is known only in part is visited as far as it is known from its
  * beginning (reverse: from its end); if each() wants more, it is VIEW_MISS. ctx: struct rows. */
 struct view_source rows_source(struct rows *r);

@@ -62,7 +62,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->touch = NULL;
     v->audience = NULL;
     v->events = 0;
-    v->scripted = false;
+    v->scripted = v->coordinates = false;
     v->user = NULL;
     buf_clear(&v->facts);
     buf_clear(&v->notices);
@@ -147,6 +147,12 @@ bool view_touch(struct view *v, struct bytes key, bool writes)
     v->missed = true;
     v->untouched = !v->refused;
     return false;
+}
+
+bool view_coordinates(struct view *v)
+{
+    if (!v->coordinates) refuse(v, VIEW_FOREIGN);
+    return v->coordinates;
 }
 
 /* ---- finding one's own writes ---- */
@@ -299,6 +305,25 @@ void view_count(struct view *v, uint16_t slot, int64_t delta)
 uint64_t view_new_objid(struct view *v)
 {
     return v->objid_next++;
+}
+
+bool view_has_written(const struct view *v, struct bytes key)
+{
+    return write_find(v, key);
+}
+
+void view_repeat(struct view *v, struct bytes from, struct bytes to)
+{
+    ASSERT(from.size == to.size);
+    for (uint32_t i = 0, count = v->write_count; i < count; i++) {
+        struct view_write w = v->writes[i];
+        if (w.key_size < from.size || memcmp(write_key(v, &w).data, from.data, from.size) != 0)
+            continue;
+        struct buf key = buf_copy(write_key(v, &w));
+        memcpy(key.data, to.data, to.size);
+        w.deleted ? view_del(v, buf_bytes(&key)) : view_put(v, buf_bytes(&key), write_value(v, &w));
+        buf_deinit(&key);
+    }
 }
 
 /* ---- undoing ---- */

@@ -96,6 +96,7 @@ struct view {
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
     struct buf notices;              /* what is published once this is done (redis/notice.h) */
     const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */
+    bool coordinates;                /* its source is what groups have handed to a transaction */
     bool scripted;                   /* a script calls the command */
     uint16_t events;  /* of keys, that are among them (redis/events.h); 0 after view_begin */
     struct buf facts; /* ... of the command that runs */
@@ -162,6 +163,12 @@ void view_compact(struct view *v);
 /* Announces a user's key that was not among the request's own. False: missed, return at once. Who
  * knows several announces all of them before that: then they are locked together. */
 bool view_touch(struct view *v, struct bytes key, bool writes);
+
+/* What follows needs a transaction over groups. False: this is none, and refused to become one. */
+bool view_coordinates(struct view *v);
+bool view_has_written(const struct view *v, struct bytes key);
+/* Does again below the prefix `to` what it has put and deleted below `from`, which is as long. */
+void view_repeat(struct view *v, struct bytes from, struct bytes to);
 
 void view_put(struct view *v, struct bytes key, struct bytes value);
 /* Who is about to write so many bytes by many calls says so before. */

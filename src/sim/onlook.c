@@ -6,8 +6,9 @@
 
 #define KEYS 3
 
-enum ask { ASK_WRITE, ASK_DELETE, ASK_KEYS, ASK_SLOT, ASK_READ };
-static const char *const ask_names[] = {"MSET", "DEL", "KEYS", "GETKEYSINSLOT", "GET, READONLY"};
+enum ask { ASK_WRITE, ASK_DELETE, ASK_KEYS, ASK_SLOT, ASK_READ, ASK_ALL };
+static const char *const ask_names[] = {"MSET",          "DEL",           "KEYS",
+                                        "GETKEYSINSLOT", "GET, READONLY", "KEYS in MULTI"};
 
 struct acked {
     uint64_t at;
@@ -109,6 +110,7 @@ static enum ask draw_ask(struct onlookers *o, const struct onlooker *l)
     if (l->family.deleted) return ASK_KEYS;
     if (dice < 25) return ASK_WRITE;
     if (dice < 30 && l->family.value) return ASK_DELETE;
+    if (dice >= 98) return ASK_ALL;
     return dice < 45 ? ASK_KEYS : dice < 50 ? ASK_SLOT : ASK_READ;
 }
 
@@ -133,6 +135,10 @@ static bool onlooker_ask(void *ctx, struct caller *c)
     case ASK_KEYS:
         snprintf(pattern, sizeof pattern, "seen%u:*", l->family.number);
         caller_put(c, "KEYS", pattern, NULL);
+        break;
+    case ASK_ALL:
+        caller_put(c, "MULTI", NULL, NULL), caller_put(c, "KEYS", "seen*", NULL),
+            caller_put(c, "EXEC", NULL, NULL);
         break;
     case ASK_SLOT: put_slot(c, l->family.key[l->key]); break;
     case ASK_READ: put_read(o, c, l);
@@ -159,6 +165,18 @@ static void judge_keys(struct onlookers *o, struct caller *c, struct bytes whole
     sim_fail(o->callers.s, SIM_LINEAR,
              "onlooker %u, node %u: KEYS of its %u keys, which are%s there, gave %lld", c->id,
              c->node + 1, KEYS, keys ? "" : " not", (long long)found);
+}
+
+/* It is one moment, so all families are whole. */
+static void judge_all(struct onlookers *o, struct caller *c, struct bytes whole)
+{
+    struct bytes keys;
+    if (!reply_items(whole, &keys, 1)) return caller_strange(c, whole);
+    judge_keys(o, c, keys);
+    if (reply_read(keys).number % KEYS)
+        sim_fail(o->callers.s, SIM_LINEAR,
+                 "onlooker %u, node %u: KEYS in MULTI gave a part of what came and went together",
+                 c->id, c->node + 1);
 }
 
 static void judge_slot(struct onlookers *o, struct caller *c, struct bytes whole)
@@ -240,6 +258,7 @@ static void onlooker_ended(void *ctx, struct caller *c, enum caller_outcome how,
         judge_keys(o, c, whole);
         if (l->family.deleted) family_begin(o, &l->family);
         break;
+    case ASK_ALL: judge_all(o, c, whole); break;
     case ASK_SLOT: judge_slot(o, c, whole); break;
     case ASK_READ: judge_read(o, c, whole);
     }

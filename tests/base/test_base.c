@@ -153,8 +153,6 @@ TEST(the_same_seed_gives_the_same_numbers)
     assert_true(differ);
 }
 
-TEST_MAIN
-
 struct timed {
     struct alarm alarm;
     uint64_t due; /* by the twin; UINT64_MAX: not set */
@@ -191,3 +189,5 @@ TEST(alarms_ring_when_a_naive_twin_says)
     }
     alarms_deinit(&all);
 }
+
+TEST_MAIN

@@ -56,3 +56,6 @@ foreach name : ['databases', 'guard', 'leave', 'pubsub', 'users', 'versions']
     dependencies: [node_dep, sim_world_dep, space_dep, cmocka], c_args: '-DBEFORE="@0@"'.format(meson.project_source_root() / 'tests/before')),
     suite: 'unit', timeout: 180)
 endforeach
+
+test('node_wide', executable('test_wide', 'test_wide.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)

@@ -734,8 +734,6 @@ TEST(a_node_that_starts_again_says_that_it_has_a_snapshot_no_more)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 /* Seed 300077: each try of a client that gives up and comes again would leave one, for an hour. */
 TEST(no_snapshot_is_made_for_a_client_that_has_hung_up)
 {
@@ -803,3 +801,5 @@ TEST(nobody_reads_past_a_transaction_that_has_left_what_it_only_read)
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
+
+TEST_MAIN

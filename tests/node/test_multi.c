@@ -32,7 +32,7 @@ TEST(what_is_refused_while_it_is_queued_ends_the_transaction)
     struct client *k = client_open(&c, 0);
     client_says(k, "SET {t}a 1", "+OK\r\n");
     for (int i = 0; i < 4; i++) {
-        static const char *const wrong[] = {"NOSUCH x", "GET", "DBSIZE", "WAIT 0 0"};
+        static const char *const wrong[] = {"NOSUCH x", "GET", "DELMATCH *", "WAIT 0 0"};
         struct buf reply = {0};
         client_says(k, "MULTI", "+OK\r\n");
         client_says(k, "INCR {t}a", QUEUED);

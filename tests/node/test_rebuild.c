@@ -331,8 +331,6 @@ TEST(a_rebuild_that_nobody_can_serve_is_called_off)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 /* Seed 300645: the target's places are taken by snapshots that the sender has forgotten, and the
  * sender's by those that the target has no place for. */
 TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other)
@@ -357,3 +355,5 @@ TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other)
     await_rebuilt(&c, 2, 8);
     cluster_deinit(&c);
 }
+
+TEST_MAIN

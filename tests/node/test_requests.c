@@ -1115,8 +1115,6 @@ TEST(keys_are_deleted_by_pattern_in_the_order_of_the_connection)
     cluster_deinit(&c);
 }
 
-TEST_MAIN
-
 TEST(an_idle_group_is_hardly_looked_at)
 {
     struct cluster c;
@@ -1135,3 +1133,5 @@ TEST(an_idle_group_is_hardly_looked_at)
     assert_in_range(looks, 6, 30); /* of 3,000 ticks */
     cluster_deinit(&c);
 }
+
+TEST_MAIN

@@ -576,35 +576,4 @@ TEST(a_merge_waits_for_who_is_prepared_and_others_for_it)
     cluster_deinit(&c);
 }
 
-static void fill_hash(struct client *k, int from_mb, int to_mb)
-{
-    for (int mb = from_mb; mb < to_mb; mb++) {
-        client_say(k,
-                   "EVAL \"for i = 1, 1000 do redis.call('hset', KEYS[1], '%d:' .. i, "
-                   "('v'):rep(1000)) end\" 1 a",
-                   mb);
-        client_expect(k, "$-1\r\n");
-    }
-}
-
-TEST(a_large_hash_moves_to_another_group_or_stays_whole)
-{
-    struct cluster c;
-    struct buf reply = {0};
-    cluster_init_large(&c, 1, 4, 1);
-    struct client *k = client_open(&c, 0);
-    fill_hash(k, 0, 25);
-    client_says(k, "RENAME a b", "+OK\r\n");
-    client_says(k, "COPY b a", ":1\r\n");
-    client_says(k, "HSTRLEN a 24:1000", ":1000\r\n");
-    fill_hash(k, 25, 34);
-    client_say(k, "RENAME a b");
-    assert_true(bytes_begins(client_reply(k, &reply), "-ERR the key is larger than 32 MiB"));
-    client_says(k, "HLEN b", ":25000\r\n");
-    client_says(k, "RENAME a {a}b", "+OK\r\n");
-    client_says(k, "HLEN {a}b", ":34000\r\n");
-    buf_deinit(&reply);
-    cluster_deinit(&c);
-}
-
 TEST_MAIN

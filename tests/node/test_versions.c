@@ -28,7 +28,7 @@ TEST(what_is_new_is_used_once_every_node_can_and_not_before)
     cluster_run(&c, 2000);
     cluster_kill(&c, 2); /* nobody knows as what it will come back */
     restart(&c, 0, false), restart(&c, 1, false);
-    assert_int_equal(level_at(&c, 0), RING_LEVEL - 1);
+    assert_int_equal(level_at(&c, 0), RING_LEVEL_BEFORE);
     restart(&c, 2, true);
     struct client *k = client_open(&c, 0);
     client_say(

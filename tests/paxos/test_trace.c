@@ -1007,8 +1007,6 @@ TEST(random_messages_never_break_an_invariant)
     }
 }
 
-TEST_MAIN
-
 /* Seed 300345: one that waits for a snapshot says it again and again. */
 TEST(word_that_nobody_leads_does_not_put_a_campaign_off)
 {
@@ -1020,3 +1018,5 @@ TEST(word_that_nobody_leads_does_not_put_a_campaign_off)
     assert_int_equal(paxos_deadline(&n.px), at);
     node_end(&n);
 }
+
+TEST_MAIN

@@ -137,6 +137,8 @@ def a_database_command(rng, keys):
         ("SELECT", db), ("SELECT", db), ("MOVE", key, db), ("MOVE", key, rng.choice([16, -1, "x"])), ("COPY", key, other, "DB", db),
         ("COPY", key, other, "DB", db, "REPLACE"), ("RPUSH", key, *["x" * 200] * 5), ("LRANGE", key, 0, -1), ("PEXPIRETIME", key),
         ("EVAL", "redis.call('select', ARGV[1]) return redis.call('setnx', ARGV[2], 5)", 1, key, db, other),
+        rng.choice([("DBSIZE",), ("EVAL", "local k = redis.call('keys', ARGV[1]) table.sort(k) return k", 1, key, rng.choice(["*", "k*"]))] * 4 +
+                   [("FLUSHDB",), ("EVAL", "redis.call('flushall') return redis.call('randomkey')", 0)]),
         *(a_command(rng, keys) for _ in range(8))])
 
 

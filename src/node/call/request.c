@@ -192,6 +192,14 @@ void request_nudge(struct request *r)
         group_signal(n->group[g], CAUSE_ANY);
 }
 
+void request_nudge_line(const struct client *c)
+{
+    for (uint32_t i = 0; c && c->barrier && i < c->answer_count; i++) {
+        struct request *r = client_answer_at(c, i)->request;
+        if (r && r->state != REQUEST_DONE) return request_nudge(r);
+    }
+}
+
 /* The client's barrier is gone: the next of its requests that waits becomes it, so that nothing new
  * overtakes them. */
 static void barrier_next(struct client *c)
@@ -201,12 +209,10 @@ static void barrier_next(struct client *c)
         struct request *o = client_answer_at(c, i)->request;
         if (o && o->state == REQUEST_WAITING) next = o;
     }
-    if (next) {
+    if (next)
         c->barrier = next;
-        request_nudge(next);
-    } else {
+    else
         client_unblock(c);
-    }
 }
 
 /* What is read of a traced reply goes to the client as an array of lines and the command's own
@@ -304,10 +310,8 @@ void request_done(struct request *r)
         if (list_empty(&r->client->waiting)) list_push(&n->waiting, &r->client->waiting);
         n->advanced = true;
         client_reserve(r, r->reply.size);
-        if (r->client->barrier == r)
-            barrier_next(r->client);
-        else if (r->client->barrier)
-            request_nudge(r->client->barrier);
+        if (r->client->barrier == r) barrier_next(r->client);
+        request_nudge_line(r->client);
     } else {
         request_free(r);
     }
@@ -328,7 +332,9 @@ static void wait_again(struct request *r)
     ASSERT(r->group < r->node->group_count);
     buf_clear(&r->notices);
     request_wait(r, r->node->group[r->group]);
+    r->cause = CAUSE_LEADER; /* another one, or the same after a tick */
     if (r->client && !r->client->barrier) r->client->barrier = r;
+    request_nudge_line(r->client);
 }
 
 bool request_asks_again(struct request *r)
@@ -377,7 +383,7 @@ static void want_key(void *ctx, struct bytes key)
 
 static void want_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
-    if (mode != LOCK_RECORD) want_key(ctx, key);
+    if (mode < LOCK_RECORD) want_key(ctx, key);
 }
 
 /* Who misses one of many keys will miss others: they are fetched in one go. */
@@ -880,6 +886,7 @@ void request_replied(struct peer *p, const struct wire_reply *w)
         return;
     }
     if (w->status == WIRE_LARGE) {
+        request_nudge_line(r->client);
         room_wanted(r, w->reply);
         return;
     }

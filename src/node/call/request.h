@@ -131,6 +131,9 @@ void request_conn_lost(struct node *n,
 void request_retry_group(struct group *g);    /* those whose cause was signalled */
 void requests_check(struct node *n);          /* none waits without a cause */
 void request_release_remote(struct node *n);
+/* One of its requests has come back: it may be the turn of the first that is not done. c may be
+ * NULL. */
+void request_nudge_line(const struct client *c);
 void request_until(struct request *r, uint64_t deadline);
 void request_deadlines(struct alarm *node_deadlines);
 void request_client_gone(struct node *n, struct client *c);

@@ -5,6 +5,7 @@
  * A try that ends because somebody else has its keys, or because a leader changed, is followed by
  * another with a new id and the same age, so that it wins in the end. */
 #include "node/coord/txn.h"
+#include "redis/walk.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/once.h"
@@ -37,6 +38,8 @@ static void transaction_free(struct transaction *t)
     alarm_clear(&t->node->alarms, &t->look);
     rows_free(t->rows);
     buf_deinit(&t->notices);
+    buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
+        buf_deinit(&t->copy.ahead);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].owned) mem_free((void *)t->item[i].key.data);
@@ -60,15 +63,6 @@ void transaction_take(struct transaction *t, struct request *r)
     t->r = r;
     if (r) r->keeper = &t->look;
     transaction_look_at(t, t->node->now);
-}
-
-bool transaction_follows(struct transaction *t)
-{
-    const struct client *c = t->r->client;
-    bool follows = c && request_follows(c, t->r);
-    if (follows && c->barrier != t->r)
-        transaction_look_at(t, t->node->now + TICK); /* nobody nudges it */
-    return follows;
 }
 
 static void look(struct alarm *a);
@@ -173,11 +167,13 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t ask, const char 
 {
     struct answer_for *a = mem_zalloc(sizeof *a);
     *a = (struct answer_for){t, i, ask, strcmp(name, "synod|lock") == 0, 0, {0}, 0};
+    struct bytes lo = buf_bytes(&t->part[i].lo);
+    uint8_t db = !a->locks || !t->r ? 0 : walk_is_page(lo) ? walk_page_db(lo) : t->r->db;
     if (t->trace) a->step = txn_trace_asked(t, i, name);
     t->open++;
     call_group(t->node, t->part[i].group,
                &(struct call){name, arg, count, answered, a, a->step ? &a->report : NULL, &a->upto,
-                              .db = a->locks && t->r ? t->r->db : 0});
+                              .db = db});
 }
 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,
@@ -247,12 +243,13 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
 {
     struct part *p = &t->part[i];
     struct buf number = {0};
-    struct bytes items = {0}, watches = buf_bytes(&p->watches);
+    struct bytes watches = buf_bytes(&p->watches);
     buf_u64(&number, t->start);
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
+    if (walk_is_page(buf_bytes(&p->lo))) locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
     struct bytes n = buf_bytes(&number);
-    if (!p->lo.size) items = next_items(p); /* else it has them */
+    struct bytes items = p->lo.size ? bytes_of(n.data + 24, n.size - 24) : next_items(p);
     /* What is watched is looked at once all is locked, for then it stays as it is. */
     if (p->asked_items < p->items.size) watches = (struct bytes){0};
     send(t, i, "synod|lock",

@@ -30,6 +30,8 @@ struct part {
     size_t asked_items; /* LOCK: bytes of `items` that were asked for: a piece at a time */
     struct buf lo, hi;  /* LOCK: a range to read, too; empty: none */
     bool reverse;
+    bool walks;      /* it has, or asks for, all keys: */
+    uint8_t slot[2]; /* ... one of the group's */
 };
 
 struct transaction {
@@ -63,6 +65,10 @@ struct transaction {
     uint32_t found;    /* ... so many locks were asked for in that way */
     struct map missed; /* hash of a collection -> how often a row of it was */
     struct buf reply, error, notices;
+    struct {
+        struct buf row, lo, hi, ahead;
+        uint32_t from, to;
+    } copy;                  /* under way (txn_copy.c) */
     struct txn_trace *trace; /* NULL: nobody wants to see its path */
     /* An open one: BEGIN was said, and its commands come one by one. */
     struct view *view;       /* what they have written; NULL: it is none */
@@ -83,6 +89,8 @@ void transaction_plan(struct transaction *t);
 void transaction_plan_more(struct transaction *t);
 /* While it is evaluated: another key, or more of one, in this round. */
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
+/* ... all keys of the group that has this page (redis/walk.h). */
+void transaction_plan_walk(struct transaction *t, struct bytes page);
 /* The row of the token that its COMMIT has. */
 void transaction_plan_token(struct transaction *t);
 /* Writes a part's locks that are asked for now, as they stand in the plan, into its `items`. */
@@ -119,8 +127,14 @@ void transaction_read(struct transaction *t, uint32_t part, struct bytes lo, str
 void transaction_look_at(struct transaction *t, uint64_t at);
 /* It carries this request out from now on. */
 void transaction_take(struct transaction *t, struct request *r);
-/* Must its request wait for others of its client? Then it is looked at again. */
-bool transaction_follows(struct transaction *t);
+/* Must its request wait for others of its client? */
+static inline bool transaction_follows(const struct transaction *t)
+{
+    return t->r->client && request_follows(t->r->client, t->r);
+}
+
+/* txn_copy.c: makes the copy that this row asks for (redis/stage.h), and evaluates again. */
+void transaction_copy(struct transaction *t, struct bytes row);
 
 /* txn_forget.c */
 void txn_forget_later(struct node *n, uint32_t group, struct txn_id id);

@@ -2,6 +2,8 @@
  * over rows that the groups' leaders have handed out. What it misses is asked for, and all is
  * evaluated again; what it writes is cut up by group. */
 #include "base/assert.h"
+#include "redis/stage.h"
+#include "redis/walk.h"
 #include "redis/events.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -21,6 +23,7 @@
 #define NEAR_AFTER        4            /* rows of a collection: then twice as many come at once */
 #define NEAR_MAX          12           /* times */
 #define NEAR_BYTES        (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
+#define WALK_AT_ONCE      64                 /* groups, of a MiB each at most */
 #define GUESS_AFTER       4   /* keys that a script has used: who needs few gets just those */
 #define GUESS_TIMES       16u /* as many locks may be asked for, on a guess (script/scout.c) */
 
@@ -159,6 +162,7 @@ static void fetch_more(struct transaction *t, const struct view *v)
     buf_append_bytes(&hi, buf_bytes(&v->miss_hi));
     bool reverse = widen(t, &lo, &hi) || v->miss_reverse;
     rows_missing(t->rows, &lo, &hi, reverse);
+    if (walk_is_page(buf_bytes(&lo))) transaction_plan_walk(t, buf_bytes(&lo));
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
         i = transaction_part_of(t, t->node->slot_group[be16_get(lo.data)]);
     if (rows_bytes(t->rows) > ROWS_MAX) {
@@ -176,6 +180,23 @@ static void fetch_more(struct transaction *t, const struct view *v)
         transaction_event(t, TXN_EV_MORE, i);
     }
     buf_deinit(&lo), buf_deinit(&hi);
+}
+
+/* A walk from the beginning will most likely come to all groups: they are asked at once. */
+static void fetch_first_pages(struct transaction *t, struct bytes first)
+{
+    const uint32_t *group = t->node->slot_group;
+    struct buf page = {0};
+    for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
+    for (uint16_t slot = SLOT_COUNT; slot-- > 0;) {
+        if (slot && group[slot] == group[slot - 1]) continue;
+        walk_page_at(&page, first, slot);
+        transaction_plan_walk(t, buf_bytes(&page));
+        walk_page_at(&t->part[transaction_part_of(t, group[slot])].lo, first, slot);
+    }
+    buf_deinit(&page);
+    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
+        if (t->part[i].lo.size) transaction_event(t, TXN_EV_MORE, i);
 }
 
 static bool fits(const struct transaction *t, const struct view *v)
@@ -237,6 +258,11 @@ static void go_on(struct transaction *t, const struct view *v)
                   "parts");
     else if (t->wants)
         (void)transaction_lock_round(t);
+    else if (walk_is_first(buf_bytes(&v->miss_lo)) && t->node->group_count <= WALK_AT_ONCE &&
+             rows_bytes(t->rows) < NEAR_BYTES)
+        fetch_first_pages(t, buf_bytes(&v->miss_lo));
+    else if (stage_is_copy(buf_bytes(&v->miss_lo)))
+        transaction_copy(t, buf_bytes(&v->miss_lo));
     else
         fetch_more(t, v);
 }
@@ -271,6 +297,7 @@ static void view_run(struct transaction *t, struct view *v)
     node_equip(t->node, t->r->ticket, v);
     v->db = t->r->db;
     v->touch = touch;
+    v->coordinates = true;
     v->touch_ctx = t;
     t->wants = false;
     t->used = 0;

@@ -189,6 +189,13 @@ void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mod
     if (item->part == UINT32_MAX) item->part = join_part(t, t->node->slot_group[slot_of(key)]);
 }
 
+void transaction_plan_walk(struct transaction *t, struct bytes page)
+{
+    uint32_t i = join_part(t, t->node->slot_group[be16_get(page.data)]);
+    t->roams = t->part[i].walks = true;
+    memcpy(t->part[i].slot, page.data, 2);
+}
+
 /* Behind all keys. */
 void transaction_plan_token(struct transaction *t)
 {
@@ -216,6 +223,10 @@ void transaction_put_items(struct transaction *t, uint32_t i)
 
 void transaction_put_all_items(struct transaction *t)
 {
-    for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].items);
+    for (uint32_t i = 0; i < t->parts; i++) {
+        struct part *p = &t->part[i];
+        buf_clear(&p->items);
+        if (p->walks) locks_put_item(&p->items, LOCK_GROUP, bytes_of(p->slot, 2));
+    }
     for (uint32_t k = 0; k < t->items; k++) put_item(t, &t->item[k]);
 }

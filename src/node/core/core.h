@@ -201,7 +201,7 @@ static inline bool node_every(struct node *n, uint64_t *at, uint64_t period)
 /* ---- core.c ---- */
 static inline uint8_t node_level_max(const struct node *n)
 {
-    return RING_LEVEL - n->config.hold_level;
+    return n->config.hold_level ? RING_LEVEL_BEFORE : RING_LEVEL;
 }
 /* The highest that all nodes can work at. `surely`: one that is not connected counts as of the
  * oldest version; else only one that has said so does. */

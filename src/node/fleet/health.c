@@ -97,6 +97,7 @@ static void look_at_links(struct node *n)
         if (n->peers[i]->report.hears > most) most = n->peers[i]->report.hears;
     }
     if (!ailment_look(&h->cut, h->hears < most, n->now, CUT_AFTER, HEARS_AFTER)) return;
+    n->state_at = 0; /* the others are told at once */
     if (h->cut.ill)
         node_log(n,
                  "only %llu other nodes are heard here, and %llu by another: the network is cut; "

@@ -1,5 +1,6 @@
 /* A leader deletes what has expired, a little at a time. */
 #include "node/seat/seat.h"
+#include "redis/stage.h"
 #include "redis/content.h"
 #include "redis/fields.h"
 #include "redis/once.h"
@@ -12,6 +13,7 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
     const struct group *g = ctx;
     struct keys_due due = keys_due_of(row);
     struct object o;
+    if (due.kind == KEYS_AHEAD && stage_goes_on(v, &g->locks, row)) return false;
     if (due.kind == KEYS_ONCE_EXPIRY || due.kind == KEYS_AHEAD) {
         (due.kind == KEYS_AHEAD ? content_ahead_expire : once_expire)(v, row);
         return true;

@@ -191,6 +191,7 @@ struct group {
     struct list pins;            /* states of the replica here that are kept (pin.c) */
     uint64_t timed, timed_at;    /* a position, and when it was proposed; 0: none */
     uint64_t quiet_until;        /* until then none begins here: something waits for their end */
+    uint64_t quiet_age;          /* ... none that is younger than this */
     uint64_t load, load_before, load_rate; /* commands evaluated; a second ago; per second */
 };
 

@@ -1,6 +1,7 @@
 /* A command is evaluated on a replica: at the leader over all that is pending, or (READONLY) over
  * what is applied. */
 #include "node/seat/seat.h"
+#include "redis/walk.h"
 #include "redis/await.h"
 #include "redis/content.h"
 #include "redis/cut.h"
@@ -160,7 +161,8 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     struct reply reply = {out, o.version};
     struct run run = {
         cmd, a, reply, g, o.room, .leads = true, .ahead = o.ahead, .ticket = o.ticket};
-    bool sees_all = cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE;
+    bool sees_all = cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE ||
+                    (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5]));
     struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd),
                               .db = o.db};
     size_t before = out->size;

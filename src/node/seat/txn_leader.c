@@ -1,6 +1,7 @@
 /* Transactions over groups, at the leader of one of their groups: what of it is in memory alone:
  * its locks. What is asked of a group, and what is kept in it: redis/txn.h. */
 #include "base/assert.h"
+#include "redis/walk.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -38,13 +39,21 @@ static bool may_walk(struct group *g, uint64_t came)
     return MUTANT(MUTANT_WALK_UNDECIDED) || !locks_firm_by(&g->locks, came);
 }
 
+/* Who wants all keys would never find them free where transactions overlap. */
+static void make_way(struct group *g, uint64_t age, bool has)
+{
+    if (g->node->now < g->quiet_until && g->quiet_age < age) return;
+    g->quiet_age = age;
+    g->quiet_until = has ? 0 : g->node->now + QUIET_TIME;
+}
+
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                  uint64_t came)
 {
     struct txn_id id;
     if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
-        bool quiet = g->alone_at || !group_due(g, g->quiet_until);
+        bool quiet = g->alone_at || (txn_start(a) > g->quiet_age && !group_due(g, g->quiet_until));
         if (quiet && !locks_find(&g->locks, id)) return false; /* (seed 35000739) */
     } else if (!g->locks.owners || MUTANT(MUTANT_TXN_BARLESS)) {
         return true;
@@ -54,6 +63,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     if (cmd->flags & CMD_WALK || only_counts) return may_walk(g, came);
     bool may = txn_admits(&g->locks, cmd, a, g->node->now);
     if (may) group_busy(g);
+    if (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5])) make_way(g, txn_start(a), may);
     if (!may && cmd->spread != CMD_SPREAD_NONE) (void)txn_quiet(g); /* FLUSHALL: all keys */
     return may;
 }
@@ -75,6 +85,7 @@ bool txn_quiet(struct group *g)
 {
     struct lock_owner *next;
     g->quiet_until = g->node->now + QUIET_TIME;
+    g->quiet_age = 0;
     group_busy(g);
     for (struct lock_owner *o = g->locks.first; o; o = next) {
         next = o->next;

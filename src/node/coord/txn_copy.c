@@ -1,0 +1,108 @@
+/* A large object on its way to another slot (redis/stage.h): some rows are read at one leader and
+ * staged at the other, then the next. The transaction's machine knows nothing of it: for that this
+ * is one long evaluation. */
+#include "node/coord/txn.h"
+#include "redis/stage.h"
+
+#define TRIES_MAX  3           /* that have all the time which they need */
+#define KEEP_EVERY (3000 * MS) /* leaders let go of what nobody asks about */
+
+/* False: the transaction has ended meanwhile, or ends of this. */
+static bool goes_on(struct transaction *t, struct outcome got)
+{
+    if (t->over || t->machine.phase != TXN_EVALUATING || !t->r) return false;
+    if (got.status == OUTCOME_DONE) return true;
+    if (outcome_passes(got) || got.status == OUTCOME_LOST || got.status == OUTCOME_UNKNOWN)
+        return transaction_retry(t), false;
+    buf_clear(&t->reply);
+    reply_errorf(&(struct reply){&t->reply, t->r->version}, "%.*s", (int)got.bytes.size,
+                 (const char *)got.bytes.data);
+    transaction_refuse(t);
+    return false;
+}
+
+static void answered(void *ctx, struct outcome got)
+{
+    struct transaction *t = ctx;
+    (void)got;
+    t->open--;
+    transaction_end_if_over(t);
+}
+
+static void was_read(void *ctx, struct outcome got);
+
+static void read_next(struct transaction *t)
+{
+    uint64_t now = t->node->now;
+    if (t->tries < TRIES_MAX) *(t->view ? &t->wait_until : &t->deadline) = now + REQUEST_DEADLINE;
+    if (now >= t->ask_at) {
+        t->ask_at = now + KEEP_EVERY;
+        for (uint32_t i = 0; i < t->parts; i++)
+            transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, answered);
+    }
+    transaction_read(t, t->copy.from, buf_bytes(&t->copy.lo), buf_bytes(&t->copy.hi), was_read);
+}
+
+static void rewrite(struct buf *b, struct bytes s)
+{
+    buf_clear(b);
+    buf_append_bytes(b, s);
+}
+
+static void finish(struct transaction *t)
+{
+    struct buf row = {0};
+    if (t->copy.ahead.size != KEYS_EXPIRY_HEAD + 8) return transaction_retry(t);
+    rows_encode_one(buf_bytes(&t->copy.row), buf_bytes(&t->copy.ahead), &row);
+    struct reader r = reader_of(buf_bytes(&row));
+    (void)rows_add(t->rows, &r, true);
+    buf_deinit(&row);
+    transaction_evaluate(t);
+}
+
+static void was_staged(void *ctx, struct outcome got)
+{
+    struct transaction *t = ctx;
+    if (goes_on(t, got)) {
+        rewrite(&t->copy.ahead, got.bytes);
+        bytes_equal(buf_bytes(&t->copy.lo), buf_bytes(&t->copy.hi)) ? finish(t) : read_next(t);
+    }
+    answered(t, got);
+}
+
+static void was_read(void *ctx, struct outcome got)
+{
+    struct transaction *t = ctx;
+    if (goes_on(t, got)) {
+        const struct part *to = &t->part[t->copy.to];
+        struct reader r = reader_of(got.bytes);
+        struct buf b = {0};
+        (void)reader_take(&r, 24); /* what a LOCK tells before its rows */
+        txn_put_id(&b, t->id), buf_u64(&b, to->token);
+        struct bytes arg[] = {{b.data, 16},
+                              {b.data + 16, 8},
+                              keys_user(buf_bytes(&t->copy.row), STAGE_HEAD),
+                              buf_bytes(&t->copy.ahead),
+                              {r.at, reader_left(&r)}};
+        (void)reader_blob(&r);
+        rewrite(&t->copy.lo, reader_blob(&r)); /* where these end */
+        t->open++;
+        call_ask(t->node, to->group, "synod|stage", arg, 5, was_staged, t);
+        buf_deinit(&b);
+    }
+    answered(t, got);
+}
+
+void transaction_copy(struct transaction *t, struct bytes row)
+{
+    const uint8_t *prefix = row.data + 3;
+    t->copy.from = transaction_part_of(t, t->node->slot_group[be16_get(prefix)]);
+    t->copy.to = transaction_part_of(t, t->node->slot_group[be16_get(row.data)]);
+    if (t->copy.from == t->parts || t->copy.to == t->parts)
+        return transaction_retry(t); /* the map has changed meanwhile */
+    rewrite(&t->copy.row, row);
+    rewrite(&t->copy.lo, bytes_of(prefix, KEYS_SUB_HEAD));
+    keys_sub(&t->copy.hi, be16_get(prefix), be64_get(prefix + 3) + 1, (struct bytes){0});
+    buf_clear(&t->copy.ahead);
+    read_next(t);
+}

@@ -1,0 +1,154 @@
+/* Transactions that walk over all keys (redis/walk.h), or copy more than an entry holds
+ * (redis/stage.h). Keys a, b, c, d are of four groups. */
+#include "cluster.h"
+#include "node_asks.h"
+
+#define OK "+OK\r\n"
+
+static void evals(struct client *k, const char *code, int number)
+{
+    char reply[24];
+    snprintf(reply, sizeof reply, ":%d\r\n", number);
+    client_say(k, "EVAL \"local r = redis.call %s\" 0", code);
+    client_expect(k, reply);
+}
+
+static char kind_of_reply(struct client *k)
+{
+    struct buf reply = {0};
+    char kind = (char)client_reply(k, &reply).data[0];
+    buf_deinit(&reply);
+    return kind;
+}
+
+TEST(a_walk_sees_what_its_transaction_has_written)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "MULTI\r\nRANDOMKEY\r\nDBSIZE\r\nEXEC", OK QUEUED QUEUED "*2\r\n$-1\r\n:0\r\n");
+    client_says(k, "MSET a 1 b 2 c 3", OK);
+    client_says(k, "EVAL \"return redis.call('keys', '[^ac]')\" 1 a", "*1\r\n$1\r\nb\r\n");
+    evals(k,
+          "r('del', 'a', 'b') r('set', 'c', 4) r('sadd', 'd', 1) return #r('keys', '*') * 10 + "
+          "r('dbsize')",
+          22);
+    client_says(k, "MULTI\r\nSCAN 0 TYPE set\r\nEXEC",
+                OK QUEUED "*1\r\n*2\r\n$1\r\n0\r\n*1\r\n$1\r\nd\r\n");
+    evals(k,
+          "r('select', 3) r('mset', 'a', 1, 'd', 1) r('flushdb') r('set', 'b', 1, 'ex', 99) return "
+          "r('dbsize')",
+          1);
+    client_says(k, "DBSIZE", ":2\r\n");
+    evals(k, "r('flushall') r('set', '7', 1) return tonumber(r('randomkey'))", 7);
+    client_says(k, "KEYS *\r\nSELECT 3\r\nDBSIZE", "*1\r\n$1\r\n7\r\n" OK ":0\r\n");
+    client_say(k, "EVAL_RO \"redis.call('flushall')\" 0");
+    assert_int_equal(kind_of_reply(k), '-');
+    cluster_deinit(&c);
+}
+
+TEST(pages_leave_no_key_out_and_have_none_twice)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    struct client *k = client_open(&c, 0);
+    evals(k, "for i = 1, 5000 do r('set', 'k' .. i, 1) end return #r('keys', 'k*')", 5000);
+    evals(k, "return #r('keys', 'k*')", 5000);
+    evals(k,
+          "local at, n = '0', 0 repeat local p = r('scan', at, 'match', 'k*[^0]') at = p[1] n = n "
+          "+ #p[2] "
+          "r('del', 'none', unpack(p[2])) until at == '0' return n",
+          4500);
+    client_says(k, "DBSIZE", ":500\r\n");
+    cluster_deinit(&c);
+}
+
+/* One key is renamed within a group, then from group to group. Who finds it by KEYS can read it. */
+TEST(no_key_comes_or_goes_beside_a_walk)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *mover = client_open(&c, 1);
+    client_says(k, "SET b 7", OK);
+    for (int i = 0; i < 60; i++) {
+        const char *other = i < 30 ? "{b}2" : "a";
+        client_say(k,
+                   "EVAL_RO \"return redis.call('mget', 'x', unpack(redis.call('keys', '*')))\" 0");
+        for (int moves = 0; moves < 2; moves++) {
+            client_say(mover, moves ? "RENAME %s b" : "RENAME b %s", other);
+            client_expect(mover, OK);
+        }
+        client_expect(k, "*2\r\n$-1\r\n$1\r\n7\r\n");
+        for (uint32_t to = 1; to < 3; to++)
+            world_link(c.w, 0, to)->latency_ns = (uint64_t)(i % 30) * 20000;
+    }
+    cluster_deinit(&c);
+}
+
+static void fill_hash(struct client *k, int from_mb, int to_mb)
+{
+    for (int mb = from_mb; mb < to_mb; mb++) {
+        client_say(k,
+                   "EVAL \"for i = 1, 1000 do redis.call('hset', KEYS[1], '%d:' .. i, "
+                   "('v'):rep(1000)) end\" 1 a",
+                   mb);
+        client_expect(k, "$-1\r\n");
+    }
+}
+
+TEST(what_is_larger_than_an_entry_is_renamed_and_copied)
+{
+    struct cluster c;
+    cluster_init_large(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    fill_hash(k, 0, 50);
+    client_says(k, "HPEXPIRE a 5000 FIELDS 1 0:1", "*1\r\n:1\r\n");
+    client_says(k, "MULTI\r\nHSET a new 1\r\nHDEL a 1:1 2:2\r\nRENAME a b\r\nHGET b new\r\nEXEC",
+                OK QUEUED QUEUED QUEUED QUEUED "*4\r\n:1\r\n:2\r\n" OK "$1\r\n1\r\n");
+    client_says(k, "BEGIN\r\nCOPY b c\r\nHDEL c new\r\nCOMMIT", OK ":1\r\n:1\r\n" OK);
+    client_says(k, "COPY b {b}2\r\nDEL a b", ":1\r\n:1\r\n");
+    cluster_run(&c, 6000);
+    evals(k, "return #r('hkeys', 'c')", 49997);
+    client_says(k, "HLEN {b}2\r\nHSTRLEN {b}2 49:1000", ":49998\r\n:1000\r\n");
+    cluster_deinit(&c);
+}
+
+static uint64_t rows_of_all(struct cluster *c)
+{
+    uint64_t rows = 0;
+    for (uint32_t g = 1; g < 4; g++) rows += asks_rows(c->member[0].node, g);
+    return rows;
+}
+
+TEST(a_copy_is_whole_or_swept_whoever_dies)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 20; i++)
+        client_say(k,
+                   "EVAL \"for i = 1, 40 do redis.call('rpush', 'a', ('v'):rep(4000)) end\" 1 a"),
+            client_expect(k, "$-1\r\n");
+    cluster_run(&c, 1000);
+    uint64_t rows = rows_of_all(&c), copies = 0;
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 30 * MILLISECOND;
+    for (uint32_t i = 0; i < 21; i++) {
+        client_say(client_open(&c, 0), "COPY a c");
+        cluster_run(&c, 20 + i / 3 * 90);
+        cluster_kill(&c, i % 3), cluster_start(&c, i % 3);
+        cluster_run(&c, 8000);
+        k = client_open(&c, 1);
+        client_say(k, "EXISTS c");
+        bool there = client_reply(k, &reply).data[1] == '1';
+        assert_true(there || i % 3 == 0); /* else it is tried again */
+        assert_int_equal(rows_of_all(&c), there ? 2 * rows : rows);
+        client_says(k, "DEL c", there ? ":1\r\n" : ":0\r\n");
+        copies += there;
+    }
+    assert_in_range(copies, 15, 20);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
