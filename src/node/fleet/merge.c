@@ -99,13 +99,25 @@ static bool is_whole_here(struct group *g, uint32_t right, uint64_t sealed)
     return r && r->px && !r->doubt && shard_merge_ready(g->shard, right, sealed);
 }
 
+/* The very replica that was sealed has lived here, beside this one, and died. That a restart does
+ * not forget (seed 610246). */
+static bool buried_neighbour(const struct group *g)
+{
+    const struct group *right = group_named(g->node, g->row.merge_id);
+    int at = right && right->row.sealed
+                 ? paxos_config_member(&right->row.config, g->node->identity.node)
+                 : -1;
+    return at >= 0 && right->tombstone >= right->row.config.member[at].replica;
+}
+
 /* True: it is one group already. What is applied is chosen, so any replica may say it that has seen
  * it; and must, for the leader may be unable to serve before a member has let go of the other
  * group's replica. Of others than the leader more slots than the map says prove nothing: they may
  * have yet to apply a split (seed 8000583). */
 bool merge_report(struct group *g)
 {
-    bool done = g->leading ? g->slot_hi > g->row.slot_hi : g->took == g->row.merge_id;
+    bool done = g->slot_hi > g->row.slot_hi &&
+                (g->leading || g->took == g->row.merge_id || buried_neighbour(g));
     if (!g->row.merge_id || !done) return false;
     if (!g->asking)
         reconcile_ask(g, "MERGED", (uint64_t[]){g->id, g->row.merge_id}, 2, reconcile_told);
