@@ -182,6 +182,12 @@ enum mutant {
         212, /* a command makes a key beside a transaction that has walked over all */
     MUTANT_WALK_BESIDE = 213, /* ... or another transaction does */
     MUTANT_STAGE_SWEPT = 214, /* what a copy has staged is swept while it is under way */
+    /* clients that cache */
+    MUTANT_STALE_LATE = 215, /* a writer is answered before they are told */
+    MUTANT_STALE_ELEMENTS =
+        216, /* they are not told of a change that leaves its key's record as it is */
+    MUTANT_STALE_FIRST = 217, /* they are told before the reply that it makes stale */
+    MUTANT_STALE_CUT = 218, /* they keep what they have though their node does not hear a leader */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -1,5 +1,6 @@
 /* The options of synod server. */
 #include "cli/server.h"
+#include "base/buf.h"
 
 #include "base/bytes.h"
 #include "cli/addresses.h"
@@ -120,6 +121,52 @@ static int tls_settle(struct server_options *o, const char *command, struct tls_
     return EXIT_DONE;
 }
 
+/* Appends the options of who is let in, and the end of the table. */
+static void add_guard_options(struct buf *all, struct server_options *o, struct tls_choices *tls,
+                              int *protected_mode)
+{
+    const struct option table[] = {
+        {"requirepass", OPTION_TEXT, &o->password, .value = "PASSWORD",
+         .help = "that clients must give; better in --config, where ps does not show it"},
+        {"secret-file", OPTION_TEXT, &o->secret_file, .value = "FILE",
+         .help = "what nodes prove to each other; the same on all"},
+        {"other-secret-file", OPTION_TEXT, &o->other_secret_file, .value = "FILE",
+         .help = "is taken too, while the secret is being changed"},
+        {"aclfile", OPTION_TEXT, &o->users_file, .value = "FILE",
+         .help = "users, for a cluster that has none yet, and for ACL LOAD and SAVE"},
+        {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
+         .help = "who came, was refused, changed what: lines of JSON"},
+        {"user", OPTION_TEXT, &o->user, .value = "NAME", .help = "of this machine, to run as"},
+        {"tls-port", OPTION_NUMBER, &o->tls_port, 1, 65535, .value = "PORT",
+         .help = "for clients with TLS, beside --listen; as far from that on all nodes"},
+        {"tls-only", OPTION_CHOICE, &tls->only, .words = no_yes, .value = "yes|no",
+         .help = "--listen and --http themselves speak TLS (no)"},
+        {"tls-cluster", OPTION_CHOICE, &tls->cluster, .words = no_yes, .value = "yes|no",
+         .help = "nodes speak TLS, and show each other certificates (no)"},
+        {"tls-cert-file", OPTION_TEXT, &o->tls.cert_file, .value = "FILE",
+         .help = "this node's certificate; SIGHUP reads all these files again"},
+        {"tls-key-file", OPTION_TEXT, &o->tls.key_file, .value = "FILE", .help = "its key"},
+        {"tls-ca-cert-file", OPTION_TEXT, &o->tls.ca_file, .value = "FILE",
+         .help = "the authorities of nodes' and clients' certificates"},
+        {"tls-crl-file", OPTION_TEXT, &o->tls.crl_file, .value = "FILE",
+         .help = "what they have revoked"},
+        {"tls-protocols", OPTION_TEXT, &o->tls.protocols, .value = "LIST",
+         .help = "TLSv1.2, TLSv1.3 or both (both)"},
+        {"tls-ciphers", OPTION_TEXT, &o->tls.ciphers, .value = "LIST",
+         .help = "of TLS 1.2, in OpenSSL's words (ECDHE+AESGCM:ECDHE+CHACHA20)"},
+        {"tls-ciphersuites", OPTION_TEXT, &o->tls.ciphersuites, .value = "LIST",
+         .help = "of TLS 1.3 (OpenSSL's)"},
+        {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .words = certs_words, .value = "V",
+         .help = "yes, no or optional: clients show a certificate (no)"},
+        {"tls-auth-clients-user", OPTION_CHOICE, &tls->names, .words = names_words, .value = "V",
+         .help = "CN: its common name is the user; or off (off)"},
+        {"protected-mode", OPTION_CHOICE, protected_mode, .words = no_yes, .value = "yes|no",
+         .help = "without password or secret, be there for this machine only (yes)"},
+        {0},
+    };
+    buf_append(all, table, sizeof table);
+}
+
 int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
 {
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
@@ -147,36 +194,6 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
          .help = "found a cluster of these peer addresses"},
         {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT",
          .help = "join the cluster of this peer address"},
-        {"requirepass", OPTION_TEXT, &o->password, .value = "PASSWORD",
-         .help = "that clients must give; better in --config, where ps does not show it"},
-        {"secret-file", OPTION_TEXT, &o->secret_file, .value = "FILE",
-         .help = "what nodes prove to each other; the same on all"},
-        {"other-secret-file", OPTION_TEXT, &o->other_secret_file, .value = "FILE",
-         .help = "is taken too, while the secret is being changed"},
-        {"aclfile", OPTION_TEXT, &o->users_file, .value = "FILE",
-         .help = "users, for a cluster that has none yet, and for ACL LOAD and SAVE"},
-        {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
-         .help = "who came, was refused, changed what: lines of JSON"},
-        {"user", OPTION_TEXT, &o->user, .value = "NAME", .help = "of this machine, to run as"},
-        {"tls-port", OPTION_NUMBER, &o->tls_port, 1, 65535, .value = "PORT",
-         .help = "for clients with TLS, beside --listen; as far from that on all nodes"},
-        {"tls-only", OPTION_CHOICE, &tls.only, .words = no_yes, .value = "yes|no",
-         .help = "--listen and --http themselves speak TLS (no)"},
-        {"tls-cluster", OPTION_CHOICE, &tls.cluster, .words = no_yes, .value = "yes|no",
-         .help = "nodes speak TLS, and show each other certificates (no)"},
-        {"tls-cert-file", OPTION_TEXT, &o->tls.cert_file, .value = "FILE",
-         .help = "this node's certificate; SIGHUP reads all these files again"},
-        {"tls-key-file", OPTION_TEXT, &o->tls.key_file, .value = "FILE", .help = "its key"},
-        {"tls-ca-cert-file", OPTION_TEXT, &o->tls.ca_file, .value = "FILE",
-         .help = "the authorities of nodes' and clients' certificates"},
-        {"tls-crl-file", OPTION_TEXT, &o->tls.crl_file, .value = "FILE",
-         .help = "what they have revoked"},
-        {"tls-auth-clients", OPTION_CHOICE, &tls.certs, .words = certs_words, .value = "V",
-         .help = "yes, no or optional: clients show a certificate (no)"},
-        {"tls-auth-clients-user", OPTION_CHOICE, &tls.names, .words = names_words, .value = "V",
-         .help = "CN: its common name is the user; or off (off)"},
-        {"protected-mode", OPTION_CHOICE, &protected_mode, .words = no_yes, .value = "yes|no",
-         .help = "without password or secret, be there for this machine only (yes)"},
         {"witness", OPTION_FLAG, &o->witness,
          .help = "with --join: hold votes and a log, and no data"},
         {"hold-level", OPTION_FLAG, &o->hold_level,
@@ -211,9 +228,11 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
         {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
          .help = "for tests: plant a fault in this node's disk"},
         {"config", OPTION_CONFIG, .value = "FILE", .help = "lines 'name value', by these names"},
-        {0},
     };
-    int status = options_parse(&(struct options){usage, table}, argc, argv, NULL, text);
+    struct buf all = buf_copy(bytes_of(table, sizeof table));
+    add_guard_options(&all, o, &tls, &protected_mode);
+    int status = options_parse(&(struct options){usage, (void *)all.data}, argc, argv, NULL, text);
+    buf_deinit(&all);
     if (status == EXIT_DONE) status = tls_settle(o, argv[0], tls);
     if (status != EXIT_DONE) return status;
 

@@ -57,11 +57,12 @@ void host_stop(struct host *h);
 enum host_certs { HOST_CERTS_NO, HOST_CERTS_YES, HOST_CERTS_OPTIONAL };
 
 struct host_tls {
-    const char *cert_file, *key_file; /* PEM; the chain follows the certificate */
-    const char *ca_file, *crl_file;   /* by which others' are judged; may be NULL */
-    enum host_certs client_certs;     /* must clients show one? */
-    bool certs_name_users;            /* its common name becomes io_conn.certified */
-    bool cluster;                     /* whoever is dialled is a node, and speaks TLS */
+    const char *cert_file, *key_file;               /* PEM; the chain follows the certificate */
+    const char *protocols, *ciphers, *ciphersuites; /* as Redis has them; NULL: ours */
+    const char *ca_file, *crl_file;                 /* by which others' are judged; may be NULL */
+    enum host_certs client_certs;                   /* must clients show one? */
+    bool certs_name_users;                          /* its common name becomes io_conn.certified */
+    bool cluster; /* whoever is dialled is a node, and speaks TLS */
 };
 /* Reads the files, for connections from now on; *ends_s: when the certificate does, since 1970.
  * False: a line is in `error`, and all is as it was. */

@@ -64,6 +64,20 @@ static const char *fault_of(X509 *own, const struct host_tls *o)
                                               : NULL;
 }
 
+/* Returns the option that is of no use, or NULL. */
+static const char *choose(SSL_CTX *ctx, const struct host_tls *o)
+{
+    bool two = !o->protocols || strcasestr(o->protocols, "TLSv1.2"),
+         three = !o->protocols || strcasestr(o->protocols, "TLSv1.3");
+    if (!two && !three) return "--tls-protocols, which names neither TLSv1.2 nor TLSv1.3";
+    SSL_CTX_set_min_proto_version(ctx, two ? TLS1_2_VERSION : TLS1_3_VERSION);
+    SSL_CTX_set_max_proto_version(ctx, three ? 0 : TLS1_2_VERSION);
+    if (!SSL_CTX_set_cipher_list(ctx, o->ciphers ? o->ciphers : "ECDHE+AESGCM:ECDHE+CHACHA20"))
+        return "--tls-ciphers";
+    return o->ciphersuites && !SSL_CTX_set_ciphersuites(ctx, o->ciphersuites) ? "--tls-ciphersuites"
+                                                                              : NULL;
+}
+
 struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_t error_size)
 {
     static const int verify[] = {[HOST_CERTS_NO] = SSL_VERIFY_NONE,
@@ -71,7 +85,8 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
                                  [HOST_CERTS_YES] =
                                      SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT};
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-    const char *file = ctx ? load(ctx, o) : "OpenSSL";
+    const char *file = ctx ? choose(ctx, o) : "OpenSSL";
+    if (!file) file = load(ctx, o);
     const char *why = file ? take_error() : fault_of(SSL_CTX_get0_certificate(ctx), o);
     if (why) {
         snprintf(error, error_size, "TLS: cannot use %s: %s", file ? file : o->cert_file, why);
@@ -83,8 +98,6 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
                                  SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_num_tickets(ctx, 0);
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-    SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION);
-    SSL_CTX_set_cipher_list(ctx, "ECDHE+AESGCM:ECDHE+CHACHA20");
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
     struct tls_context *x = mem_alloc(sizeof *x);
     *x = (struct tls_context){ctx, verify[o->client_certs], o->certs_name_users};

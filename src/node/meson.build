@@ -11,8 +11,8 @@ node_rooms = {
   'fleet': ['door', 'driver', 'found', 'health', 'join', 'merge', 'past', 'peers', 'reconcile', 'recover', 'replica', 'ring', 'transfer'],
   'work': ['job_check', 'job_effects', 'job_fetch', 'job_gather', 'job_output', 'job_owner', 'job_ranges', 'job_stage',
     'job_step', 'job_task', 'job_wire'],
-  'front': ['acl', 'audit', 'auth', 'block', 'client', 'client_admin', 'cluster', 'connection', 'decree', 'dispatch', 'http', 'info', 'job_command', 'leave', 'local', 'metrics', 'multi', 'once', 'post', 'pubsub', 'restore',
-    'script', 'send', 'settings', 'snapshot', 'status', 'topics', 'usage'],
+  'front': ['acl', 'audit', 'auth', 'block', 'census', 'client', 'client_admin', 'cluster', 'connection', 'decree', 'dispatch', 'http', 'info', 'job_command', 'leave', 'local', 'metrics', 'multi', 'once', 'post', 'pubsub', 'restore',
+    'script', 'send', 'settings', 'snapshot', 'status', 'topics', 'track', 'track_command', 'usage'],
 }
 node_sources = ['node.c', 'turn.c']
 foreach room, names : node_rooms

@@ -257,6 +257,7 @@ void node_free(struct node *n)
         struct client *c = LIST_OF(n->clients.next, struct client, link);
         client_hang_up(c, false);
     }
+    map_deinit(&n->clients_by_id);
     txn_free_all(n);
     cuts_free_all(n);
     opens_free(n);

@@ -440,7 +440,7 @@ static const char differences[] =
     "\n## What differs from Redis 7.0\n\nThe tests of its own suite that fail are of these "
     "kinds.\n\n| | why |\n|---|---|\n"
     "| maxmemory, eviction, idle times | data is on disk, and nothing is evicted |\n"
-    "| CLIENT TRACKING, MIGRATE, SWAPDB, PFSELFTEST, LATENCY's events | not built |\n"
+    "| MIGRATE, SWAPDB, PFSELFTEST, LATENCY's events | not built |\n"
     "| BUSY, SCRIPT KILL, long scripts | a script is stopped at its limit, and has done nothing |\n"
     "| DEBUG, CONFIG and INFO of buffers, AOF, lazy freeing, reference counts | they are of "
     "Redis's insides |\n"

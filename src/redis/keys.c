@@ -496,6 +496,9 @@ static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *
 #define EXPIRE_SYNTAX "[NX | XX | GT | LT]"
 
 const struct command keys_commands[] = {
+    {"census", "synod", 3, CMD_READONLY | CMD_WALK | CMD_INTERNAL | CMD_NOSCRIPT,
+     .fn = scan_cmd_census, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
+     .summary = "How many keys of a sample expire", .syntax = "", .level = 2},
     {"countkeysinslot", "cluster", 3, CMD_READONLY | CMD_WALK, .fn = scan_cmd_countkeysinslot,
      .group = "cluster", .since = "3.0.0",
      .complexity = "O(N) where N is the number of keys in the slot",

@@ -324,6 +324,36 @@ void scan_cmd_getkeysinslot(struct view *v, const struct cmd_args *a, struct rep
     list_reply(v, &l, slot, (uint16_t)(slot + 1), out);
 }
 
+#define CENSUS_KEYS 128
+
+struct sampled {
+    int64_t now_ms, seen, expiring;
+    double ttl_ms;
+};
+
+static bool census_one(void *ctx, uint64_t place, const struct object *o)
+{
+    struct sampled *s = ctx;
+    (void)place;
+    s->expiring += o->expire_ms >= 0;
+    if (o->expire_ms > s->now_ms) s->ttl_ms += (double)(o->expire_ms - s->now_ms);
+    return ++s->seen < CENSUS_KEYS;
+}
+
+/* SYNOD CENSUS slot -> the group's keys; how many were looked at, from that slot on; how many of
+ * them expire; in how many ms. */
+void scan_cmd_census(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct sampled s = {v->now_ms};
+    uint16_t slot;
+    if (!parse_slot(a->v[2], &slot, out) || !slot_is_here(v, slot, out)) return;
+    if (scan_slots(v, scan_slot_place(slot), v->slot_hi, census_one, &s) && s.seen < CENSUS_KEYS)
+        (void)scan_slots(v, scan_slot_place(v->slot_lo), slot, census_one, &s);
+    reply_array(out, 4);
+    reply_i64(out, view_keys(v)), reply_i64(out, s.seen), reply_i64(out, s.expiring);
+    reply_i64(out, s.expiring ? (int64_t)(s.ttl_ms / (double)s.expiring) : 0);
+}
+
 /* ---- RANDOMKEY ---- */
 
 #define SAMPLE 16 /* keys to choose among: evens out the gaps between hashes */

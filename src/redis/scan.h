@@ -72,6 +72,7 @@ bool scan_reads_all(const struct view *v); /* its user may, in its database */
 
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out);
+void scan_cmd_census(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out);

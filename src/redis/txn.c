@@ -555,6 +555,15 @@ void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_ar
     }
 }
 
+bool txn_votes(const struct command *c, const struct cmd_args *a, struct bytes *effects,
+               struct bytes *items)
+{
+    struct txn_record r;
+    if (c->fn == txn_apply) return *effects = a->v[4], *items = a->v[5], locks_items_sound(*items);
+    if (c->fn != txn_prepare || !txn_record_get(a->v[4], &r)) return false;
+    return *effects = r.effects, *items = r.items, true;
+}
+
 struct written {
     void (*each)(void *ctx, struct bytes key);
     void *ctx;

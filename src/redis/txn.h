@@ -108,6 +108,9 @@ void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_ar
  * written by `saw` at the latest. What a LOCK tells leaves at once: its owner remembers what it
  * saw, and is not said to hold before that is chosen (HOLDS); and who writes does so above it. */
 uint64_t txn_saw(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t saw);
+/* Of a PREPARE or an APPLY: what it is to write, and what it has locked. False: it is neither. */
+bool txn_votes(const struct command *c, const struct cmd_args *a, struct bytes *effects,
+               struct bytes *items);
 /* Keys that an evaluated command has changed (for WATCH); nothing for other commands. Call it
  * before txn_evaluated. */
 void txn_written(const struct locks *l, const struct command *c, const struct cmd_args *a,

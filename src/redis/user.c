@@ -228,6 +228,7 @@ static const char *apply_own(struct user *u, struct bytes rule)
 {
     if (strchr("#!", rule.data[0])) return apply_hash(u, rule.data[0] == '#', behind(rule, 1));
     if (bytes_begins(rule, "maxclients=")) return apply_limit(&u->clients_max, behind(rule, 11));
+    if (bytes_begins(rule, "maxbytes=")) return apply_limit(&u->bytes_max, behind(rule, 9));
     if (bytes_begins(rule, "maxops=")) return apply_limit(&u->ops_max, behind(rule, 7));
     for (uint8_t i = 0; i <= NEED_BOTH; i++)
         if (is(audits[i])) return u->audit = i, NULL;
@@ -312,6 +313,7 @@ static void put_flags(const struct user *u, struct buf *out)
     buf_printf(out, " %s%s", u->on ? "on" : "off", u->nopass ? " nopass" : "");
     if (u->audit) buf_printf(out, " %s", audits[u->audit]);
     if (u->clients_max) buf_printf(out, " maxclients=%u", u->clients_max);
+    if (u->bytes_max) buf_printf(out, " maxbytes=%u", u->bytes_max);
     if (u->ops_max) buf_printf(out, " maxops=%u", u->ops_max);
 }
 

@@ -27,9 +27,9 @@ struct user {
     uint32_t id; /* no other ever had it; never 0 */
     char name[USER_NAME_MAX + 1];
     bool on, nopass;
-    bool almighty;                 /* nothing need be asked */
-    uint8_t audit;                 /* enum need: the commands on keys that are recorded */
-    uint32_t clients_max, ops_max; /* at each node; a second. 0: any */
+    bool almighty; /* nothing need be asked */
+    uint8_t audit; /* enum need: the commands on keys that are recorded */
+    uint32_t clients_max, ops_max, bytes_max; /* at each node; a second; in flight. 0: any */
     struct buf hashes;
     struct selector *selector; /* the first is its own, the others stood in parentheses */
     uint32_t selectors;

@@ -160,6 +160,9 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     struct users *all = users_decode(found == ROW_THERE ? row.users.list : a->v[3]);
     uint32_t before = all->count;
     if (change(all, a, &why)) users_encode(all, &list);
+    for (uint32_t i = 0; c.settings.level < 2 && i < all->count && !why.size; i++)
+        if (all->user[i]->bytes_max)
+            buf_printf(&why, "maxbytes is there once all nodes are upgraded");
     if (list.size > USERS_BYTES_MAX)
         buf_printf(&why, "All users' rules together are 256 KiB at most");
     if (why.size) {

@@ -48,6 +48,7 @@
 #define WIPE_LARGE      10000u     /* deletions that are worth a merge of their own */
 #define DELETED_WINDOW  4096u      /* a file with this many keys in a row, */
 #define DELETED_MANY    3072u      /* of which this many are deletions, is merged soon */
+#define CACHE_SPARE     (32u << 20)
 #define DAMAGED_MAX     64u
 
 struct engine_rocks {
@@ -56,6 +57,7 @@ struct engine_rocks {
     rocksdb_options_t *options;
     rocksdb_block_based_table_options_t *table_options;
     rocksdb_cache_t *cache;
+    size_t cache_max;
     rocksdb_readoptions_t *read_cached, *read_blocking; /* of get */
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
@@ -536,6 +538,23 @@ static void ingest_verify(struct ingest *g)
             g->error = strdup(why);
 }
 
+/* Blocks of files that were merged away stay in the cache until it is full: it is no larger than
+ * what the files hold. */
+static void cache_fit(struct engine_rocks *r)
+{
+    uint64_t size = 0, bytes = CACHE_SPARE;
+    (void)rocksdb_property_int(r->db, "rocksdb.live-sst-files-size", &size);
+    char *text = size < r->cache_max
+                     ? rocksdb_property_value(r->db, "rocksdb.aggregated-table-properties")
+                     : NULL;
+    for (int i = 0; i < 2; i++) {
+        const char *at = text ? strstr(text, i ? "raw key size=" : "raw value size=") : NULL;
+        bytes += at ? strtoull(strchr(at, '=') + 1, NULL, 10) / 4 * 5 : r->cache_max;
+    }
+    rocksdb_free(text);
+    rocksdb_cache_set_capacity(r->cache, bytes < r->cache_max ? bytes : r->cache_max);
+}
+
 static int ingest_whole(struct engine_rocks *r, struct engine_source *source)
 {
     struct ingest g = {.engine = r};
@@ -549,6 +568,7 @@ static int ingest_whole(struct engine_rocks *r, struct engine_source *source)
                                      &g.error);
     if (!full && !g.error) {
         wipe_suggest_merge(&wipe);
+        cache_fit(r);
         reserve_make(r);
     }
     wipe_deinit(&wipe);
@@ -734,6 +754,7 @@ static void rocks_close(struct engine *e)
 static void rocks_table_options(struct engine_rocks *r, size_t cache_bytes)
 {
     r->cache = rocksdb_cache_create_lru(cache_bytes);
+    r->cache_max = cache_bytes;
     rocksdb_block_based_table_options_t *t = r->table_options =
         rocksdb_block_based_options_create();
     rocksdb_block_based_options_set_block_cache(t, r->cache);

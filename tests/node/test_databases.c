@@ -218,4 +218,22 @@ TEST(counts_outlast_splits_merges_rebuilds_and_restarts)
     cluster_deinit(&c);
 }
 
+TEST(info_tells_how_many_keys_expire)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "SELECT 2\r\nMSET a 1 b 1 c 1\r\nSET d 1 EX 100", "+OK\r\n+OK\r\n+OK\r\n");
+    for (int i = 0; i < 2; i++) {
+        cluster_run(&c, 500);
+        client_say(k, "INFO keyspace");
+        (void)client_reply(k, &reply);
+    }
+    buf_u8(&reply, 0);
+    assert_non_null(strstr((char *)reply.data, "db2:keys=4,expires=1,avg_ttl=99"));
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -191,4 +191,17 @@ TEST(limits_and_wrong_passwords_slow_their_user_alone)
     cluster_deinit(&c);
 }
 
+TEST(a_user_has_no_more_bytes_in_flight_than_it_may)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "+@all ~* maxbytes=5000"), *k = ann(&c, 0);
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 50 * MILLISECOND;
+    for (int i = 0; i < 10; i++) client_say(k, "INCR n\r\nSET {n}w %01500d", 1);
+    cluster_run(&c, 20);
+    begins(admin, "GET n", "$1\r\n4");
+    cluster_run(&c, 2000);
+    begins(admin, "GET n", "$2\r\n10");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

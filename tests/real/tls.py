@@ -84,6 +84,18 @@ def small_and_large_go_through_both_versions_and_between_nodes(env):
     expect(c.wait_ready().ask("GET", "v", node=c.nodes[2]) == value and silent.rest() == b"")
 
 
+@scenario(backends=("epoll",))
+def versions_and_ciphers_are_those_that_were_chosen(env):
+    ca = Authority(env)
+    n = secured(env, ca, "--tls-protocols", "TLSv1.3", "--tls-ciphersuites", "TLS_AES_128_GCM_SHA256", nodes=1).nodes[0]
+    expect(ca.conn(n).sock.cipher()[0] == "TLS_AES_128_GCM_SHA256")
+    is_turned_away(n, lambda: ca.conn(n, version=ssl.TLSVersion.TLSv1_2), "unsupported protocol")
+    n.kill()
+    n.extra[-4:] = ["--tls-protocols", "TLSv1.2", "--tls-ciphers", "ECDHE+CHACHA20"]
+    n.start()
+    until(10, "it speaks 1.2", lambda: ca.conn(n).sock.cipher()[0] == "ECDHE-ECDSA-CHACHA20-POLY1305")
+
+
 @scenario()
 def who_breaks_off_or_speaks_no_tls_harms_nobody(env):
     ca = Authority(env)

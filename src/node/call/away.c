@@ -212,6 +212,7 @@ static bool expired(struct away *a)
         return false;
     if (!view_wrote(&n->view)) return true;
     request_notices(r, buf_bytes(&n->view.notices));
+    if (n->stale.wanted) (void)seat_stale(g, r->command, &r->args, (struct bytes){0}, 0);
     a->hold = group_hold(g, saw, true);
     a->hold.upto = g->shard->upto;
     return true;

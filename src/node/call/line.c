@@ -260,6 +260,12 @@ bool client_has_enough(const struct client *c)
     return replies > CLIENT_REPLIES_MAX;
 }
 
+size_t client_in_flight(const struct client *c)
+{
+    return c->async_bytes + c->said.size - c->said_at + c->held.size - c->held_at + c->reserved +
+           io_conn_backlog(c->conn);
+}
+
 bool client_must_pause(const struct client *c)
 {
     return c->barrier || c->stalled || c->closing || c->answer_count >= CLIENT_ANSWERS_MAX ||

@@ -79,6 +79,7 @@ struct client {
     bool stalled_for_functions;
     struct undumping *undumping; /* RESTORE: its payload is being read (restore.c) */
     struct listener *listener;   /* its subscriptions (post.h); NULL: none */
+    struct tracker *tracker;     /* CLIENT TRACKING (track.c); NULL: off */
     uint64_t pushes_after;
     struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
     struct session *session; /* BEGIN (session.c); NULL: none */
@@ -134,6 +135,8 @@ void client_asked(struct client *c, uint32_t group);
 bool client_may_read(struct client *c, const struct group *g);
 /* Its time begins now: what it waited before does not count (SLOWLOG). */
 void client_begins_again(struct client *c, const struct request *r);
+size_t client_in_flight(
+    const struct client *c); /* bytes of commands under way, and of replies that have not left */
 bool client_has_enough(const struct client *c);
 bool client_must_pause(const struct client *c);
 /* Of its first answer; NULL: that has none. */

@@ -540,8 +540,14 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return ATTEMPT_WAITS;
     }
     buf_clear(&r->reply);
-    struct run_options o = {r->version,       r->db,    r->misses >= MISSES_MAX, room_now(r),
-                            ahead_content(r), r->ticket};
+    struct run_options o = {r->version,
+                            r->db,
+                            r->misses >= MISSES_MAX,
+                            room_now(r),
+                            ahead_content(r),
+                            r->ticket,
+                            r->client ? seat_writer(n->identity.node, r->client->id)
+                                      : seat_writer(r->origin, r->origin_client)};
     switch (seat_run(g, r->command, &r->args, o, &r->reply, &r->hold)) {
     case RAN_MISSED:
         if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);

@@ -7,6 +7,7 @@
 #define SYNOD_NODE_CORE_CORE_H
 
 #include "base/alarm.h"
+#include "shard/keys.h"
 #include "base/map.h"
 #include "base/mutant.h"
 #include "base/prng.h"
@@ -19,6 +20,8 @@
 #define MS          1000000ull /* ns */
 #define TICK        (10 * MS)  /* how exactly a node and its groups keep their times */
 #define MEMORY_FULL 8          /* times memory_bytes: then writes wait for flushing */
+
+#define STALE_ALL UINT64_MAX
 
 struct node {
     struct io *io;
@@ -78,6 +81,7 @@ struct node {
     struct space_cache *cache;
     struct view view;
     struct list clients, waiting; /* waiting: clients with answers */
+    struct map clients_by_id;
     uint32_t client_count;
     uint32_t turn_commands; /* of clients, in this turn */
     uint64_t clients_at;    /* when to look at them again (clients_look) */
@@ -126,11 +130,19 @@ struct node {
     struct post *post;               /* who has subscribed to what (post.c), */
     const struct audience *audience; /* ... as commands see it */
     struct buf notices;              /* of commands that are done, in this turn */
+    uint64_t round;                  /* of what other nodes are told of both (post.c) */
+    struct {                         /* for clients that cache (front/track.c) */
+        bool wanted;                 /* there are some, at any node */
+        struct buf keys; /* written here in this turn: who wrote:8, key (blob); or STALE_ALL:8 */
+        uint64_t told;   /* their nodes have all up to this round */
+    } stale;
+    struct tracking *tracking;
     struct access access;
     struct health health;
     struct node_stats stats;
     uint64_t ops_per_s, ops_at, ops_before; /* commands in the last second */
     struct usage usage;
+    struct census census[KEYS_DATABASES];
     struct slow_entry slow[SLOW_ENTRIES];
     uint64_t slow_count, slow_id, slow_max;
     int64_t slow_micros;

@@ -124,4 +124,12 @@ struct usage {                     /* since the start, or CONFIG RESETSTAT (usag
     uint64_t cooled_at;
 };
 
+/* Of one database's keys, by a sample. */
+struct census {
+    double share, ttl_ms;           /* that expire, and in how long on average */
+    double keys, expiring, ttl_sum; /* ... as answers come */
+    uint32_t open;
+    uint64_t next_at;
+};
+
 #endif

@@ -99,15 +99,6 @@ void client_release(struct client *c)
     client_pause(c);
 }
 
-struct client *client_by_id(struct node *n, uint64_t id)
-{
-    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
-        struct client *c = LIST_OF(l, struct client, link);
-        if (c->id == id) return c;
-    }
-    return NULL;
-}
-
 /* ---- the connection ---- */
 
 /* The oldest stranger gives way. */
@@ -143,6 +134,7 @@ static void client_opened(void *ctx, struct io_conn *conn)
     c->created_at = c->active_at = n->now;
     c->created_ms = n->wall_ms;
     list_push(&n->clients, &c->link);
+    map_put(&n->clients_by_id, c->id, c);
     list_init(&c->waiting);
     n->client_count++;
     n->stats.connections++;
@@ -159,6 +151,8 @@ static void client_end(struct client *c)
     n->held_back -= c->held_back;
     session_free(c);
     listener_free(c);
+    track_end(c);
+    (void)map_remove(&n->clients_by_id, c->id);
     script_client_gone(c);
     restore_client_gone(c);
     list_remove(&c->link);
@@ -262,7 +256,9 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     }
     c->in_bytes += done;
     n->stats.net_in += done;
-    io_conn_set_keep(conn, c->stranger ? 0 : CLIENT_ASKED_MAX);
+    io_conn_set_keep(conn, c->stranger                        ? 0
+                           : auth_share(c) < CLIENT_ASKED_MAX ? auth_share(c)
+                                                              : CLIENT_ASKED_MAX);
     if (c->closing &&
         c->answer_count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
         client_hang_up(c, true);

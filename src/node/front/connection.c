@@ -51,3 +51,8 @@ bool client_may_select(struct client *c, int64_t db, struct reply *out)
     c->closing = true;
     return false;
 }
+
+struct client *client_by_id(struct node *n, uint64_t id)
+{
+    return map_get(&n->clients_by_id, id);
+}

@@ -59,7 +59,7 @@ bool dispatch_pauses(struct node *n, const struct command *cmd, const struct cmd
     return !(cmd->flags & CMD_SCRIPT) || script_may_write(n, cmd, a);
 }
 
-/* By CLIENT PAUSE or its user's maxops; or it may publish, and subscribers are far behind. True:
+/* By CLIENT PAUSE or its user's limits; or it may publish, and subscribers are far behind. True:
  * the client is stalled.
  */
 static bool is_held_back(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -71,6 +71,7 @@ static bool is_held_back(struct client *c, const struct command *cmd, const stru
                   (n->holds_all || (exec ? flags & CMD_PAUSED : dispatch_pauses(n, cmd, a)));
     bool waits = (paused || (flags & CMD_PUBLISH && post_lags(n))) &&
                  (exec || multi_count(c) < 0); /* else it is only queued */
+    if (c->user->bytes_max) waits |= client_in_flight(c) > auth_share(c);
     if (!waits && (!c->user->ops_max || auth_has_turn(c))) return false;
     c->stalled = c->held_back = true;
     n->held_back++;
@@ -90,6 +91,11 @@ static void carry_out(struct client *c, const struct command *cmd, const struct 
                       bool queues, struct reply *out)
 {
     c->last_command = cmd;
+    if (c->tracker && !queues) {
+        struct cmd_args rest;
+        const struct command *inner = gate_inner(cmd, a, &rest);
+        track_command(c, inner, &rest);
+    }
     if (queues) {
         if (!queue_moved(c, cmd, a)) multi_queue(c, cmd, a, out);
     } else if (cmd->flags & CMD_LOCAL) {
@@ -133,6 +139,8 @@ bool dispatch_command(struct client *c)
         script_settled(c);
         multi_break(c);
     }
+    if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
+        c->tracker->caching = false;
     if (c->answer_count == answers) client_answer(c, HOLD_NONE, before);
     return true;
 }

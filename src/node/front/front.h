@@ -52,6 +52,12 @@ void auth_end(struct client *c);
 /* Who has this name and password, and is on. NULL: nobody; *error then says so. */
 struct user *auth_identify(struct node *n, const struct io_conn *conn, struct bytes name,
                            struct bytes password, const char **error);
+/* Of its user's maxbytes. */
+static inline size_t auth_share(const struct client *c)
+{
+    return c->user->bytes_max ? c->user->bytes_max / (c->user->clients ? c->user->clients : 1)
+                              : SIZE_MAX;
+}
 bool auth_has_turn(struct client *c); /* by its user's maxops, which is then charged */
 /* False: `out` has the error, and the client is who it was. */
 bool auth_check(struct client *c, struct bytes user, struct bytes password, struct reply *out);
@@ -67,6 +73,10 @@ bool block_first(struct client *c, const struct command *cmd, const struct cmd_a
 bool block_begins(struct request *r);
 void block_free(struct request *r);
 bool block_waits(const struct request *r);
+
+/* ---- census.c ---- */
+/* As of the last sample; if that is old, another is taken for the next who asks. */
+const struct census *census_of(struct node *n, int db);
 
 /* ---- client.c, connection.c ---- */
 struct address {

@@ -45,6 +45,12 @@ static void info_clients(struct node *n, struct buf *out)
 {
     buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
                n->client_count, n->config.clients_max, n->held_back + n->blocked_count);
+    const struct tracking *t = n->tracking;
+    buf_printf(out,
+               "tracking_clients:%zu\r\ntracking_total_keys:%zu\r\ntracking_total_items:%llu\r\n"
+               "tracking_total_prefixes:%llu\r\n",
+               t->trackers.count, t->keys.count, (unsigned long long)t->items,
+               (unsigned long long)t->prefixes);
 }
 
 uint64_t info_memory_bytes(struct node *n)
@@ -242,7 +248,8 @@ static void info_keyspace(struct node *n, struct buf *out)
     }
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (keys[db])
-            buf_printf(out, "db%d:keys=%lld,expires=0,avg_ttl=0\r\n", db, (long long)keys[db]);
+            buf_printf(out, "db%d:keys=%lld,expires=%.0f,avg_ttl=%.0f\r\n", db, (long long)keys[db],
+                       census_of(n, db)->share * (double)keys[db], census_of(n, db)->ttl_ms);
 }
 
 /* For snapshots: attempts at cuts that this node coordinated; how long groups that it leads were

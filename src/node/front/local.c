@@ -63,6 +63,7 @@ static void local_reset(struct local *l)
     c->moves = CLIENT_STAYS;
     multi_free(c);
     listener_free(c);
+    track_end(c);
     session_free(c);
     reply_simple(l->out, "RESET");
 }
@@ -616,9 +617,9 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void locals_init(struct node *n)
 {
-    const struct local_row *all[] = {locals,         acl_locals,     audit_locals, client_locals,
-                                     cluster_locals, config_locals,  job_locals,   leave_locals,
-                                     pubsub_locals,  snapshot_locals};
+    const struct local_row *all[] = {locals,         acl_locals,      audit_locals, client_locals,
+                                     cluster_locals, config_locals,   job_locals,   leave_locals,
+                                     pubsub_locals,  snapshot_locals, track_locals};
     n->locals = mem_zalloc(command_rows() * sizeof *n->locals);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
         for (const struct local_row *row = all[i]; row->name; row++) bind_row(n, row->name, row);

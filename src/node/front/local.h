@@ -45,7 +45,8 @@ struct local_row {
     const char *text; /* ... or this */
 };
 extern const struct local_row acl_locals[], audit_locals[], client_locals[], cluster_locals[],
-    config_locals[], job_locals[], leave_locals[], pubsub_locals[], snapshot_locals[];
+    config_locals[], job_locals[], leave_locals[], pubsub_locals[], snapshot_locals[],
+    track_locals[];
 
 /* Answers by what the map's keeper says to these words, once all nodes have it (decree.c). */
 void decree(struct local *l, struct bytes *word, uint32_t count);

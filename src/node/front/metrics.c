@@ -71,7 +71,7 @@ static void put_field(const struct metric *m, const char *info, struct buf *out)
 }
 
 /* Of the groups that it leads, so that sums over nodes are right. */
-static void put_groups(const struct node *n, struct buf *out)
+static void put_groups(struct node *n, struct buf *out)
 {
     long long keys[KEYS_DATABASES] = {0};
     metrics_head(out, "synod_group_commands_total", "counter",
@@ -87,6 +87,11 @@ static void put_groups(const struct node *n, struct buf *out)
     metrics_head(out, "redis_db_keys", "gauge", "Keys of the groups that this node leads.");
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (!db || keys[db]) buf_printf(out, "redis_db_keys{db=\"db%d\"} %lld\n", db, keys[db]);
+    metrics_head(out, "redis_db_keys_expiring", "gauge", "Of these, by a sample.");
+    for (int db = 0; db < KEYS_DATABASES; db++)
+        if (!db || keys[db])
+            buf_printf(out, "redis_db_keys_expiring{db=\"db%d\"} %.0f\n", db,
+                       keys[db] ? census_of(n, db)->share * (double)keys[db] : 0);
 }
 
 void metrics_put(struct node *n, struct buf *out)

@@ -237,6 +237,11 @@ static bool is_still_allowed(struct client *c, struct reply *out)
     return allowed;
 }
 
+static void track_item(void *ctx, const struct command *cmd, const struct cmd_args *a)
+{
+    track_command(ctx, cmd, a);
+}
+
 void multi_end_exec(struct client *c, bool traced, struct bytes token, struct reply *out)
 {
     struct multi *m = c->multi;
@@ -268,6 +273,7 @@ void multi_end_exec(struct client *c, bool traced, struct bytes token, struct re
     }
     /* A replica that does not lead cannot know what is watched: not for READONLY connections. */
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
+    if (c->tracker) multi_commands(&a, track_item, c);
     if (is_answered(&a))
         exec_answer(&a, traced, out);
     else

@@ -2,9 +2,11 @@
  * which arrive in their order or, with their connection, not at all:
  *
  *   'c' kind:1 · name blob · count      so many of the sender's clients listen to that
- *   'r' round:8 · heard:8 · lags:1      that was all, up to this round of the sender's; and it has
- *                                       all up to that one of the receiver's; publishers are to
- * wait 'n' a notice (redis/notice.h)
+ *   'r' round:8 · heard:8 · flags:1     that was all, up to this round of the sender's; and it has
+ *                                       all up to that one of the receiver's. 1: publishers are to
+ *                                       wait; 2: it has clients that cache
+ *   'n' a notice (redis/notice.h)
+ *   's' blob                            keys that were written (node->stale)
  *
  * A new connection begins with all counts. Until they have come its node gets every notice. */
 #include "node/front/front.h"
@@ -64,9 +66,9 @@ static void tell_changes(struct post *post, struct peer *p)
         tell_count(p, LIST_OF(l, struct topic, changed));
     if (!fresh && !pp->owed && !post->round_due) return;
     struct buf *row = row_for(p, 'r');
-    buf_u64(row, post->round);
+    buf_u64(row, p->node->round);
     buf_u64(row, pp->heard);
-    buf_u8(row, post->lags);
+    buf_u8(row, (uint8_t)(post->lags | post->tracks << 1));
     pp->owed = false;
 }
 
@@ -135,7 +137,9 @@ static void take_round(struct peer *p, struct reader *r)
     pp->owed |= round != pp->heard;
     pp->heard = round;
     pp->knows = reader_u64(r);
-    pp->lags = reader_u8(r) != 0;
+    uint8_t flags = reader_u8(r);
+    pp->lags = flags & 1;
+    p->node->stale.wanted |= pp->tracks = flags & 2;
 }
 
 bool post_on_frame(struct peer *p, struct bytes payload)
@@ -148,6 +152,8 @@ bool post_on_frame(struct peer *p, struct bytes payload)
             take_count(p, &r);
         else if (type == 'r')
             take_round(p, &r);
+        else if (type == 's')
+            track_stale(p->node, reader_blob(&r));
         else if (type == 'n' && notice_next(&r, &notice))
             enqueue(p->node->post, &notice);
         else
@@ -164,7 +170,8 @@ static void forget_node(struct post *post, uint16_t node)
             next = l->next;
             if (node < t->nodes && t->at[node]) topic_count_at(post, t->kind, t->name, node, 0);
         }
-    post->peer[node].heard = 0;
+    post->peer[node].heard = post->peer[node].knows = 0;
+    post->tracks_anew = true;
     post->peer[node].lags = false;
 }
 
@@ -221,7 +228,7 @@ struct request *post_answer(struct client *c, const struct command *cmd)
     struct post *post = c->node->post;
     struct request *r = request_parent(c, cmd, &(struct cmd_args){0});
     r->children = 1; /* it has its own end */
-    r->place = ++post->round;
+    r->place = ++c->node->round;
     post->round_due = true;
     list_push(&post->asked, &r->link);
     return r;
@@ -248,6 +255,64 @@ static void answer_asked(struct node *n)
     }
 }
 
+/* Does every other node tell this one what it writes, and has it done so since the last turn? */
+static bool hears_all(struct node *n)
+{
+    struct post *post = n->post;
+    bool all = true;
+    for (uint16_t i = 1; i <= n->node_max; i++) {
+        const struct peer *p = peer_at(n, i);
+        uint8_t state = n->ring_node[i].state;
+        if (!n->peers[i] || n->ring_node[i].witness ||
+            (!p && (state == RING_NODE_GONE || state == RING_NODE_REMOVED)))
+            continue;
+        post->tracks_anew |= p && post->peer[i].up_since != p->up_since;
+        all &= ring_node_heard(n, i) && post->peer[i].knows >= post->tracks_since;
+    }
+    if (!post->tracks_anew) return all;
+    post->tracks_anew = false;
+    post->tracks_since = n->round += !post->round_due;
+    post->round_due = true;
+    return n->node_max == 1;
+}
+
+/* Returns the round up to which no writer need wait for it. */
+static uint64_t stale_tell(struct node *n, uint16_t id, struct bytes keys)
+{
+    static const uint64_t all = STALE_ALL;
+    struct post_peer *pp = &n->post->peer[id];
+    struct peer *p = peer_at(n, id);
+    bool heard = p && ring_node_heard(n, id);
+    if (keys.size && (!heard || waits_for(p) + keys.size > QUEUE_MAX / 2)) pp->missed = true;
+    if (!heard) return n->round;
+    if (pp->missed || keys.size) buf_blob(row_for(p, 's'), pp->missed ? bytes_of(&all, 8) : keys);
+    pp->missed = false;
+    return pp->knows;
+}
+
+static void stale_turn(struct node *n)
+{
+    struct post *post = n->post;
+    struct bytes keys = buf_bytes(&n->stale.keys);
+    bool tracks = n->tracking->trackers.count > 0;
+    if (keys.size || (tracks != post->tracks && !post->round_due))
+        n->round++, post->round_due = true;
+    post->tracks_anew |= tracks && !post->tracks;
+    post->tracks = tracks;
+    track_stale(n, keys);
+    track_turn(n, !tracks || hears_all(n));
+    n->stale.wanted = tracks || n->tracking->keys.count;
+    uint64_t told = n->round;
+    for (uint16_t i = 1; i <= n->node_max; i++) {
+        if (!post->peer[i].tracks || !n->peers[i]) continue;
+        uint64_t knows = stale_tell(n, i, keys);
+        if (knows < told) told = knows;
+        n->stale.wanted = true;
+    }
+    if (told > n->stale.told) n->stale.told = told, n->advanced = true;
+    buf_deinit(&n->stale.keys);
+}
+
 bool post_turn(struct node *n)
 {
     struct post *post = n->post;
@@ -264,6 +329,7 @@ bool post_turn(struct node *n)
         post->round_due |= lags != post->lags;
         post->lags = lags;
     }
+    if (n->stale.wanted) stale_turn(n);
     for (uint16_t i = 1; i <= n->node_max; i++)
         if (peer_at(n, i)) tell_changes(post, n->peers[i]), rows_send(n->peers[i]);
     for (struct list *l; (l = list_pop(&post->changed));)
@@ -293,7 +359,8 @@ void post_init(struct node *n)
     post->audience.count = audience_count;
     n->audience = &post->audience;
     post->seed = n->identity.lives.id[0];
-    post->round = n->identity.incarnation << 40; /* above all of its earlier lives */
+    track_init(n);
+    n->round = n->identity.incarnation << 40; /* above all of its earlier lives */
     for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&post->topics[kind]);
     list_init(&post->changed), list_init(&post->asked);
 }
@@ -306,6 +373,8 @@ void post_free(struct node *n)
         topic_settle(post, LIST_OF(l, struct topic, changed));
     for (uint16_t i = 1; i <= n->node_max; i++) forget_node(post, i);
     map_deinit(&post->by_name);
+    track_turn(n, true);
+    mem_free(n->tracking), buf_deinit(&n->stale.keys);
     buf_deinit(&post->queue), buf_deinit(&n->notices);
     mem_free(post);
 }

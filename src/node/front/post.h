@@ -5,7 +5,8 @@
  *
  *   topics.c   who listens to what
  *   post.c     between nodes, and to the subscribers
- *   pubsub.c   the commands */
+ *   pubsub.c   the commands
+ *   track.c    clients that cache, who hear of keys the same way; track_command.c */
 #ifndef SYNOD_NODE_FRONT_POST_H
 #define SYNOD_NODE_FRONT_POST_H
 
@@ -44,7 +45,8 @@ struct post_peer {
     uint64_t knows;    /* the last round of mine, as it says */
     uint64_t heard;    /* the last one of its own; 0: what it listens to is not known */
     bool owed;         /* a word on that */
-    bool lags;
+    bool lags, tracks;
+    bool missed;     /* keys that were written here */
     struct buf rows; /* for it, in this turn */
 };
 
@@ -54,7 +56,9 @@ struct post {
     struct list topics[TOPIC_KINDS], changed;
     uint64_t seed, topic_id;
     uint32_t used[TOPIC_KINDS]; /* topics that have subscribers here */
-    uint64_t round;             /* of changes here */
+    bool tracks;                /* some client here caches, as the others were told */
+    bool tracks_anew;           /* some node may have forgotten that, or what it told is lost */
+    uint64_t tracks_since;      /* who knows this round tells of all that it writes */
     bool round_due;
     struct list asked; /* requests that wait until all know a round (their `place`) */
     struct post_peer peer[NODE_NODES_MAX + 1];
@@ -91,5 +95,38 @@ bool post_lags(const struct node *n); /* publishers should wait */
 struct request *post_answer(struct client *c, const struct command *cmd);
 bool post_on_frame(struct peer *p, struct bytes payload); /* false: malformed */
 void post_peer_lost(struct peer *p);
+
+/* ---- track.c ---- */
+
+struct tracker {
+    struct list link; /* tracking->broadcast, or alone */
+    struct client *client;
+    uint64_t redirect; /* the id of who is told in its place; 0: none */
+    uint64_t seq;      /* of the answer to its CLIENT TRACKING */
+    bool bcast, optin, optout, noloop;
+    bool caching;        /* CLIENT CACHING was said for its next command */
+    bool broken;         /* that other client has gone */
+    struct buf prefixes; /* blobs */
+    struct buf batch;    /* keys for its next message, as bulk strings */
+    uint32_t batched;
+};
+
+struct tracking {
+    struct map trackers; /* by their clients' ids */
+    struct list broadcast;
+    struct map keys;    /* that were read, by their hash, */
+    struct list oldest; /* ... and age */
+    uint64_t keys_max, items, bytes, prefixes;
+    bool unsure; /* not all nodes tell this one what they write */
+    uint64_t flush_at;
+};
+
+void track_init(struct node *n);
+void track_begin(struct client *c, const struct tracker *how); /* takes its prefixes */
+void track_end(struct client *c);
+/* Of one that tracks, before its command is carried out. */
+void track_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
+void track_stale(struct node *n, struct bytes keys); /* as node->stale has them */
+void track_turn(struct node *n, bool sure);
 
 #endif

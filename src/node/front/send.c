@@ -97,7 +97,8 @@ bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
 
 static struct run_options options_of(const struct client *c)
 {
-    return (struct run_options){c->version, c->db, .room = REPLY_MAX, .ticket = c->ticket};
+    return (struct run_options){c->version, c->db, .room = REPLY_MAX, .ticket = c->ticket,
+                                .writer = seat_writer(c->node->identity.node, c->id)};
 }
 
 /* READONLY: a replica here answers, if it is known to be no staler than the client allows, and has
@@ -106,8 +107,8 @@ static bool answer_stale(struct client *c, const struct command *cmd, const stru
                          struct group *g, int32_t slot)
 {
     size_t before = c->held.size;
-    bool may =
-        c->readonly && cmd->flags & CMD_READONLY && !group_serves(g) && group_has_slot(g, slot);
+    bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
+               group_has_slot(g, slot);
     if (!may || group_staleness(g) > c->lag_max_ms * MS) return false;
     if (!client_may_read(c, g) || !txn_may_read(g, cmd, a)) return false;
     /* Its leader may hold for a cut what is here already. */

@@ -88,6 +88,19 @@ static bool set_clients(struct node *n, struct bytes value)
     return true;
 }
 
+static void get_tracked(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->tracking->keys_max);
+}
+
+static bool set_tracked(struct node *n, struct bytes value)
+{
+    int64_t most;
+    if (!bytes_to_i64(value, &most) || most < 0) return false;
+    n->tracking->keys_max = (uint64_t)most;
+    return true;
+}
+
 static void get_slow(struct node *n, struct buf *out)
 {
     buf_printf(out, "%lld", (long long)n->slow_micros);
@@ -263,6 +276,7 @@ static const struct setting settings[] = {
     {"snapshot-rate", get_snapshot_rate, set_snapshot_rate},
     {"timeout", get_idle, set_idle},
     {"tls-port", get_tls_port, NULL},
+    {"tracking-table-max-keys", get_tracked, set_tracked},
     {"cluster-announce-ip", get_empty, NULL},
     {"replica-read-only", get_no, NULL},
 };

@@ -296,13 +296,15 @@ void client_line(struct client *c, struct buf *out)
                : multi_count(c) >= 0             ? "x"
                : c->listener                     ? "P"
                : !list_empty(&c->monitor)        ? "O"
+               : c->tracker                      ? "t"
                : c->readonly                     ? "r"
                                                  : "N",
                c->db, listener_count(c, TOPIC_CHANNEL), listener_count(c, TOPIC_PATTERN),
                listener_count(c, TOPIC_SHARD), (long long)multi_count(c));
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
-               "cmd=%s user=%s redir=-1 resp=%u lib-name=%s lib-ver=%s\n",
+               "cmd=%s user=%s redir=%lld resp=%u lib-name=%s lib-ver=%s\n",
                c->conn->out.size, c->held.capacity, sizeof *c + c->held.capacity, command,
-               c->user->name, c->version, c->lib_name, c->lib_version);
+               c->user->name, c->tracker ? (long long)c->tracker->redirect : -1, c->version,
+               c->lib_name, c->lib_version);
 }

@@ -17,7 +17,9 @@ static inline struct group *group_named(const struct node *n, uint32_t id)
 
 static inline enum hold_state hold_state(const struct node *n, const struct hold *h)
 {
-    return h->group == UINT32_MAX ? HOLD_READY : group_hold_state(n->group[h->group], h);
+    if (h->group == UINT32_MAX) return HOLD_READY;
+    enum hold_state state = group_hold_state(n->group[h->group], h);
+    return state == HOLD_READY && h->round > n->stale.told ? HOLD_WAIT : state;
 }
 
 /* ---- hall.c ---- */

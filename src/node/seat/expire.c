@@ -19,6 +19,7 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
         return true;
     }
     if (locks_bar(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
+    if (g->node->stale.wanted) seat_stale_key(g->node, due.key, 0);
     v->db = due.db;
     node_equip(g->node, 0, v);
     if (due.kind == KEYS_FIELDS)

@@ -17,8 +17,9 @@
 struct hold {
     uint32_t group, era;
     uint64_t position, read_seq;
-    uint64_t upto; /* a replica that has applied that has all that the reply tells */
-    bool passes;   /* also while a cut holds the group's replies: it is about that */
+    uint64_t upto;  /* a replica that has applied that has all that the reply tells */
+    uint64_t round; /* ... and clients that cache are told of this one (node->stale); or 0 */
+    bool passes;    /* also while a cut holds the group's replies: it is about that */
 };
 #define HOLD_NONE ((struct hold){.group = UINT32_MAX})
 

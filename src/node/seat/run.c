@@ -44,7 +44,7 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
         v->refused = VIEW_FOREIGN;
     else if (locks_bar(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
         v->refused = VIEW_LOCKED;
-    bool heeded = watch_any(&g->watch) || g->waits.count;
+    bool heeded = watch_any(&g->watch) || g->waits.count || g->node->stale.wanted;
     if (writes && r->leads && heeded) buf_blob(&r->written, key);
     return !v->refused;
 }
@@ -166,7 +166,8 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd),
                               .db = o.db};
     size_t before = out->size;
-    uint64_t saw, random = prng_u64(&n->random), began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
+    uint64_t saw, round = 0, random = prng_u64(&n->random),
+                  began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
 
     io_doing(n->io, cmd->name, g->id);
     if (cut_is(cmd)) cut_before(g);
@@ -175,6 +176,9 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     if (result == SHARD_DONE && view_wrote(&n->view)) {
         seat_wrote(g, cmd, a);
         note_written(g, buf_bytes(&run.written));
+        if (n->stale.wanted)
+            round = seat_stale(g, cmd, a, buf_bytes(&run.written),
+                               cmd->flags & CMD_WRITE && !n->view.expired ? o.writer : 0);
     }
     buf_deinit(&run.written);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, passed, g);
@@ -198,6 +202,7 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     if (result == SHARD_DONE && txn_is(cmd)) saw = txn_saw(&g->locks, cmd, a, saw);
     *hold = group_hold(g, saw, result == SHARD_DONE && view_wrote(&n->view));
     hold->upto = upto;
+    hold->round = round;
     hold->passes = cut_is(cmd);
     if (hold->passes) cut_after(g);
     seat_count(n, cmd, &n->view);

@@ -92,6 +92,17 @@ void seat_wake_all(struct group *g);
 /* Leader: an evaluation of this command has written. */
 void seat_wrote(struct group *g, const struct command *cmd, const struct cmd_args *a);
 void seat_wrote_key(struct group *g, struct bytes key);
+/* Leader, while node->stale is wanted: who caches what the node's view has just changed is to be
+ * told. `touched`: keys (blobs) that scripts wrote to. Returns the round for which the writer
+ * waits. */
+uint64_t seat_stale(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                    struct bytes touched, uint64_t writer);
+void seat_stale_key(struct node *n, struct bytes key, uint64_t writer);
+/* A client, as all nodes can name it. */
+static inline uint64_t seat_writer(uint16_t node, uint64_t client)
+{
+    return (uint64_t)node << 56 | client;
+}
 
 /* ---- life.c ---- */
 bool group_open(struct group *g, const struct shard_record *r, char *error, size_t error_size);
@@ -178,6 +189,7 @@ struct run_options {
     size_t room;
     struct content_ahead *ahead; /* what is written of it already, or NULL */
     uint32_t ticket;             /* of who asks (redis/users.h) */
+    uint64_t writer;             /* seat_writer; 0: no client */
 };
 enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                   struct run_options o, struct buf *out, struct hold *hold);
