@@ -188,6 +188,8 @@ enum mutant {
         216, /* they are not told of a change that leaves its key's record as it is */
     MUTANT_STALE_FIRST = 217, /* they are told before the reply that it makes stale */
     MUTANT_STALE_CUT = 218, /* they keep what they have though their node does not hear a leader */
+    MUTANT_EXPIRED_LOCKED =
+        219, /* a key is told to have expired that a transaction is about to keep */
 };
 
 #ifdef SYNOD_MUTANTS

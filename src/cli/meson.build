@@ -29,4 +29,5 @@ synod = executable('synod', cli_main, c_args: cli_args, include_directories: inc
 synod_data = get_option('datadir') / 'synod'
 install_data('../../examples/data/packages.sample', install_dir: synod_data / 'data')
 
+install_data('../../examples/locks.lua', install_dir: synod_data)
 install_data('../../examples/sidekiq/jobs.rb', install_dir: synod_data / 'sidekiq')

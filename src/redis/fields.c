@@ -5,7 +5,6 @@
 #include "base/mutant.h"
 #include "ring/slot.h"
 #include "shard/keys.h"
-#include "shard/locks.h"
 
 /* ---- packed ---- */
 
@@ -560,12 +559,12 @@ static void sweep(struct view *v, struct bytes key, int most)
     struct object o;
     struct fields_edit e;
     struct elements_place p;
-    if (v->locks && locks_bar(v->locks, key, LOCK_EXCLUSIVE)) return; /* left to whoever has it */
     if (object_get(v, key, &o) == OBJECT_MISSED || o.type != OBJECT_HASH || !o.maps) return;
     fields_begin(&e, v, &o);
     size_t facts = v->facts.size;
     struct elements *due = &e.maps.map[1];
     for (int i = 0; i < most && is_over(v, due_first(due)); i++) {
+        if (!i && !object_may_expire(v, key, v->now_ms)) break;
         (void)elements_at(due, 0, &p);
         struct bytes field = bytes_of(p.key.data + 8, p.key.size - 8);
         if (!elements_find(&e.maps.map[0], field, &p)) break;

@@ -496,9 +496,6 @@ static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *
 #define EXPIRE_SYNTAX "[NX | XX | GT | LT]"
 
 const struct command keys_commands[] = {
-    {"census", "synod", 3, CMD_READONLY | CMD_WALK | CMD_INTERNAL | CMD_NOSCRIPT,
-     .fn = scan_cmd_census, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
-     .summary = "How many keys of a sample expire", .syntax = "", .level = 2},
     {"countkeysinslot", "cluster", 3, CMD_READONLY | CMD_WALK, .fn = scan_cmd_countkeysinslot,
      .group = "cluster", .since = "3.0.0",
      .complexity = "O(N) where N is the number of keys in the slot",
@@ -594,6 +591,9 @@ const struct command keys_commands[] = {
      .group = "generic", .since = "2.8.0", .complexity = "O(COUNT) a call",
      .summary = "Walks over the keys",
      .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]"},
+    {"census", "synod", 3, CMD_READONLY | CMD_WALK | CMD_INTERNAL | CMD_NOSCRIPT,
+     .fn = scan_cmd_census, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
+     .summary = "How many keys of a sample expire", .syntax = "", .level = 2},
     {"touch", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_exists, .since = "3.2.1",
      .complexity = "O(N) where N is the number of keys",
      .summary = "Tells how many of the keys exist (as EXISTS: no access time is kept)",

@@ -1,4 +1,5 @@
 #include "redis/object.h"
+#include "base/mutant.h"
 #include "base/assert.h"
 #include "ring/slot.h"
 #include "shard/keys.h"
@@ -131,6 +132,14 @@ static void expire(struct view *v, const struct object *o)
     events_tell(v, 'x', "expired", o->key);
 }
 
+bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
+{
+    if (!v->locks || !locks_bar(v->locks, key, LOCK_EXCLUSIVE)) return true;
+    if (!v->locking && locks_read_by(v->locks, key, ms) && !MUTANT(MUTANT_EXPIRED_LOCKED))
+        view_refuse(v, VIEW_LOCKED);
+    return false;
+}
+
 enum object_result object_get(struct view *v, struct bytes key, struct object *o)
 {
     struct scratch s;
@@ -153,8 +162,10 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     if (there) return OBJECT_OK;
     v->absent++;
     v->expired++;
-    /* One that a transaction has locked is left to that. */
-    if (!v->locks || !locks_bar(v->locks, key, LOCK_EXCLUSIVE)) expire(v, o);
+    if (object_may_expire(v, key, o->expire_ms))
+        expire(v, o);
+    else if (v->missed)
+        return OBJECT_MISSED;
     events_note(v, EVENT_ABSENT, key);
     *o = (struct object){.slot = o->slot, .key = key, .expire_ms = -1};
     return OBJECT_OK;

@@ -43,6 +43,10 @@ enum object_result { OBJECT_OK, OBJECT_MISSED };
 
 /* Looks the key up. OBJECT_MISSED: return at once. */
 enum object_result object_get(struct view *v, struct bytes key, struct object *o);
+/* Something of the key has expired at that time: may it be deleted? Not while a transaction has it
+ * locked. If that one may have found it alive, and may keep it so, nobody is told that it is gone
+ * either: the view is refused (VIEW_LOCKED). */
+bool object_may_expire(struct view *v, struct bytes key, int64_t ms);
 /* The same in another database than the view's. */
 enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o);
 /* The same, with the type checked: if the key exists with another type, writes WRONGTYPE to `out`

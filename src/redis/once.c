@@ -189,7 +189,8 @@ static void once(struct view *v, const struct cmd_args *a, struct reply *out, bo
     struct kept kept;
     const struct command *c = request_of(a, &request);
     if (!c || !row_of(c, &request, a->v[2], &row)) {
-        reply_error(out, ERR_BAD);
+        reply_error(out, c ? "ERR a request with a token needs a key: the answer is kept beside it"
+                           : ERR_BAD);
         buf_deinit(&row);
         return;
     }

@@ -43,6 +43,11 @@ static uint32_t flags_in(const struct command *c, const struct cmd_args *a)
     return flags;
 }
 
+bool script_walks(const struct command *c, const struct cmd_args *a)
+{
+    return flags_in(c, a) & CMD_WALK;
+}
+
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a)
 {
     return flags_in(c, a) & (CMD_SCRIPT | CMD_PUBLISH | CMD_WALK);

@@ -67,6 +67,8 @@ bool script_name_sound(struct bytes name);
 bool script_is_in(const struct command *c, const struct cmd_args *a);
 /* The same, or publishes: it has something to do although it names no key. */
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a);
+bool script_walks(const struct command *c,
+                  const struct cmd_args *a); /* a command of its MULTI does */
 /* Is it EVAL, FCALL, ...: where numkeys stands at argument 2? */
 static inline bool script_is(const struct command *c)
 {

@@ -6,7 +6,7 @@
 
 static bool weigh(void *ctx, struct bytes key, struct bytes value)
 {
-    return (*(size_t *)ctx += key.size + value.size) < STAGE_FROM;
+    return (*(int64_t *)ctx -= (int64_t)(key.size + value.size)) > 0;
 }
 
 static uint64_t objid_of(struct bytes ahead)
@@ -19,7 +19,7 @@ static void take_copy(struct view *v, struct object o, struct bytes prefix, cons
     struct buf key = {0};
     struct bytes ahead;
     keys_kind(&key, to->slot, KEYS_COPY);
-    buf_append_bytes(&key, prefix), buf_u64(&key, v->effects.size), buf_append_bytes(&key, to->key);
+    buf_append_bytes(&key, prefix), buf_u64(&key, v->write_count), buf_append_bytes(&key, to->key);
     if (view_get(v, buf_bytes(&key), &ahead) == VIEW_FOUND) {
         o.slot = to->slot, o.key = to->key, o.objid = objid_of(ahead);
         object_put_collection(v, to, &o);
@@ -33,7 +33,8 @@ static void take_copy(struct view *v, struct object o, struct bytes prefix, cons
 bool stage_copy(struct view *v, const struct object *from, const struct object *to)
 {
     struct buf lo = {0}, hi = {0};
-    size_t size = 0;
+    /* A leader does what it can by itself: commands behind this one have not waited for it. */
+    int64_t size = v->coordinates ? STAGE_FROM : (int64_t)(v->effects_max / 3 * 2);
     if (!from->objid || from->objid >= TXN_OBJIDS || !v->touch || v->level < TXN_WIDE_LEVEL)
         return false;
     keys_sub(&lo, from->slot, from->objid, (struct bytes){0});

@@ -264,6 +264,8 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, ERR_BAD);
         return;
     }
+    if (!o->since_ms) o->since_ms = v->now_ms;
+    v->locking = true;
     if (a->v[8].size && !multi_unchanged(v, a->v[8])) {
         if (!v->missed) reply_nil(out);
         return;

@@ -83,11 +83,8 @@ bool walk_page(struct view *v, struct bytes key, struct buf *out)
     v->work_max = WORK_MAX;
     /* A count is of the whole group, so that must begin where the one before has ended. */
     uint64_t first = scan_slot_place(v->slot_lo);
-    if (counts ? place != first : place < first || place >= f.next) {
-        v->refused = VIEW_FOREIGN;
-        v->missed = true;
-        return false;
-    }
+    if (counts ? place != first : place < first || place >= f.next)
+        return view_refuse(v, VIEW_FOREIGN), false;
     if (counts || scan_slots(v, place, v->slot_hi, fill_page, &f)) {
         buf_u64(&page, f.next), buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.looked),
             buf_u8(&page, v->mixed);
@@ -279,6 +276,11 @@ void walk_run(const struct command *c, struct view *v, const struct cmd_args *a,
     struct found f = {v, .options = {.pattern = BYTES("*"), .has_pattern = true}};
     uint8_t db = v->db;
     if (!view_coordinates(v)) return;
+    if (v->interactive)
+        return reply_errorf(out,
+                            "ERR '%s' is not allowed between BEGIN and COMMIT: all writers would "
+                            "wait for this client",
+                            c->name);
     switch (c->spread) {
     case CMD_SPREAD_CONCAT: keys(&f, a->v[1], out); break;
     case CMD_SPREAD_CURSOR: scan(&f, a, out); break;

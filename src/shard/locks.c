@@ -222,14 +222,14 @@ static bool goes_first(const struct lock_owner *o, const struct lock_owner *asks
     return o->state != LOCK_OPEN || older(o, asks);
 }
 
-/* Who has all keys and who writes one are in each other's way. False: one of these goes first; else
- * they are dropped. */
+/* Who has all keys and who writes one are in each other's way; and those who have all take turns,
+ * else writers would get none. False: one of these goes first; else they are dropped. */
 static bool clear_group(struct locks *l, const struct lock_owner *asks)
 {
     for (int drops = 0; drops < 2; drops++)
         for (struct lock_owner *o = l->first, *next; o; o = next) {
             next = o->next;
-            bool meet = (asks->walks && o->writes) || (asks->writes && o->walks);
+            bool meet = (asks->walks && (o->writes || o->walks)) || (asks->writes && o->walks);
             if (!meet || txn_equal(o->id, asks->id) || MUTANT(MUTANT_WALK_BESIDE)) continue;
             if (goes_first(o, asks)) return false;
             if (drops) locks_drop(l, o);
@@ -317,6 +317,16 @@ bool locks_bar(const struct locks *l, struct bytes key, enum lock_mode mode)
     if (mode == LOCK_SHARED)
         while (k && !k->owner->firm) k = conflict(l, &i, NULL, k);
     return k;
+}
+
+bool locks_read_by(const struct locks *l, struct bytes key, int64_t ms)
+{
+    struct item i = item_of(LOCK_EXCLUSIVE, key);
+    for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
+        if (k->owner->since_ms <= ms) return true;
+    for (const struct lock_owner *o = l->first; o && l->walkers; o = o->next)
+        if (o->walks && o->since_ms <= ms) return true;
+    return false;
 }
 
 bool locks_firm_by(const struct locks *l, uint64_t at)

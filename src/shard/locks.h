@@ -32,7 +32,7 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
 }
 
 /* RECORD: exclusive too, of no user's key but of a row of the engine, which is named by its key.
- * GROUP: shared, of all keys, also those that are not there; it is named by a slot:2 of the group.
+ * GROUP: to read all keys, also those that are not there; it is named by a slot:2 of the group.
  */
 enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
@@ -45,6 +45,7 @@ struct lock_owner {
     uint64_t token;   /* this owner's, and no other's in this table's life; never 0 */
     uint64_t at;      /* when it last did something (the caller's clock) */
     uint64_t firm_at; /* since when; 0: since before this table */
+    int64_t since_ms; /* the group's time when it first read; 0: not known */
     uint64_t sees;    /* OPEN: position of the last entry that it read of (the caller's; 0: none) */
     uint8_t state;
     bool walks, writes; /* it has LOCK_GROUP; some LOCK_EXCLUSIVE */
@@ -104,6 +105,9 @@ void locks_drop(struct locks *l, struct lock_owner *o);
  * lock? Who reads meets none of an owner that is not firm: nothing of that one's is there yet, so
  * who reads now comes before it. */
 bool locks_bar(const struct locks *l, struct bytes key, enum lock_mode mode);
+
+/* Has somebody the key, or all, who may have read it at that time of the group, or before? */
+bool locks_read_by(const struct locks *l, struct bytes key, int64_t ms);
 
 /* Is somebody firm who was so at that time? It ends soon, whoever is so later. */
 bool locks_firm_by(const struct locks *l, uint64_t at);

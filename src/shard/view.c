@@ -62,7 +62,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->touch = NULL;
     v->audience = NULL;
     v->events = 0;
-    v->scripted = v->coordinates = false;
+    v->scripted = v->coordinates = v->interactive = v->locking = false;
     v->user = NULL;
     buf_clear(&v->facts);
     buf_clear(&v->notices);
@@ -74,7 +74,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
 
 /* ---- refusing ---- */
 
-static void refuse(struct view *v, enum view_refusal why)
+void view_refuse(struct view *v, enum view_refusal why)
 {
     if (!v->refused) v->refused = (uint8_t)why;
     v->missed = true;
@@ -92,16 +92,16 @@ static bool may_write(struct view *v, struct bytes key, size_t value_size)
     ASSERT(!v->alone);
     v->dbs_written |= 1ull << v->db;
     if (is_foreign(v, key))
-        refuse(v, VIEW_FOREIGN);
+        view_refuse(v, VIEW_FOREIGN);
     else if (v->effects.size - v->overwritten + key.size + value_size > v->effects_max ||
              v->effects.size / EFFECTS_SPARE > v->effects_max)
-        refuse(v, VIEW_EFFECTS_TOO_LARGE);
+        view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
     return !v->refused;
 }
 
 static bool may_read(struct view *v, struct bytes key)
 {
-    if (is_foreign(v, key)) refuse(v, VIEW_FOREIGN);
+    if (is_foreign(v, key)) view_refuse(v, VIEW_FOREIGN);
     return !v->refused;
 }
 
@@ -110,14 +110,14 @@ static bool may_read_range(struct view *v, struct bytes lo, struct bytes hi)
 {
     uint16_t end = hi.size >= 2 ? be16_get(hi.data) : UINT16_MAX;
     if (is_foreign(v, lo) || end > v->slot_hi || (end == v->slot_hi && hi.size > 2))
-        refuse(v, VIEW_FOREIGN);
+        view_refuse(v, VIEW_FOREIGN);
     return !v->refused;
 }
 
 bool view_work(struct view *v, uint64_t ns)
 {
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
-    if (v->work > v->work_max) refuse(v, VIEW_LONG);
+    if (v->work > v->work_max) view_refuse(v, VIEW_LONG);
     return !v->missed;
 }
 
@@ -126,7 +126,7 @@ bool view_work(struct view *v, uint64_t ns)
 static bool enough(struct view *v, size_t size)
 {
     (void)view_work(v, ROW_NS + size / BYTES_OF_NS);
-    if (v->reply && v->reply->size > v->reply_max) refuse(v, VIEW_REPLY_TOO_LARGE);
+    if (v->reply && v->reply->size > v->reply_max) view_refuse(v, VIEW_REPLY_TOO_LARGE);
     return v->refused;
 }
 
@@ -151,7 +151,7 @@ bool view_touch(struct view *v, struct bytes key, bool writes)
 
 bool view_coordinates(struct view *v)
 {
-    if (!v->coordinates) refuse(v, VIEW_FOREIGN);
+    if (!v->coordinates) view_refuse(v, VIEW_FOREIGN);
     return v->coordinates;
 }
 
@@ -265,7 +265,7 @@ void view_split(struct view *v, uint32_t group, uint16_t at)
     if (v->missed) return;
     ASSERT(v->effects.size == 0);
     if (at <= v->slot_lo || at >= v->slot_hi) {
-        refuse(v, VIEW_FOREIGN);
+        view_refuse(v, VIEW_FOREIGN);
         return;
     }
     effects_split(&v->effects, group, at, v->config);

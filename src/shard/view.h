@@ -96,6 +96,8 @@ struct view {
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
     struct buf notices;              /* what is published once this is done (redis/notice.h) */
     const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */
+    bool interactive;                /* its commands come one by one: BEGIN */
+    bool locking;                    /* it is a transaction's LOCK, at a leader */
     bool coordinates;                /* its source is what groups have handed to a transaction */
     bool scripted;                   /* a script calls the command */
     uint16_t events;  /* of keys, that are among them (redis/events.h); 0 after view_begin */
@@ -126,6 +128,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
                 uint64_t random_seed, uint64_t objid_next, uint16_t slot_lo,
                 uint16_t slot_hi); /* keys is 0; set it after */
 
+void view_refuse(struct view *v, enum view_refusal why);
 /* Says that the command is about to compute for so long, beside what it reads. False: refused, or
  * it has missed already. */
 bool view_work(struct view *v, uint64_t ns);

@@ -211,6 +211,12 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
             c->open = true;
             return in.size;
         }
+        const struct caller_owner *owner = c->all->owner;
+        if (n > 0 && left.data[0] == '>' && owner->pushed &&
+            owner->pushed(c->all->ctx, c, bytes_of(left.data, (size_t)n))) {
+            used += (size_t)n;
+            continue;
+        }
         if (n < 0 || !c->asks || c->answered == c->sent) {
             caller_strange(c, left);
             return in.size;

@@ -52,6 +52,8 @@ struct caller_owner {
     /* Is this error, which is no refusal, an answer as good as another (DONE)? NULL: none is. */
     bool (*takes)(void *ctx, const struct caller *c, struct bytes text);
     bool anywhere; /* nobody else looks at its keys, so they may be in any database */
+    /* A push has come. False: it is the answer to what was asked. NULL: all are. */
+    bool (*pushed)(void *ctx, struct caller *c, struct bytes whole);
 };
 
 struct callers {

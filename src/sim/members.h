@@ -149,6 +149,7 @@ struct sim {
     struct askers *askers;      /* the same */
     struct queues *queues;      /* the same */
     struct onlookers *onlookers;
+    struct listeners *listeners;
     struct operator* operator;
 };
 

@@ -1,5 +1,6 @@
 /* A run from its seed to its verdict. */
 #include "sim/members.h"
+#include "sim/listen.h"
 
 #include "node/wire/wire.h"
 #include "sim/append.h"
@@ -219,7 +220,8 @@ static bool callers_answered(struct sim *s, char *missing, size_t size)
 {
     return bank_satisfied(s->bank, missing, size) && append_satisfied(s->append, missing, size) &&
            askers_satisfied(s->askers, missing, size) && cuts_satisfied(s->cuts, missing, size) &&
-           queues_satisfied(s->queues, missing, size);
+           queues_satisfied(s->queues, missing, size) &&
+           listeners_satisfied(s->listeners, missing, size);
 }
 
 static bool jobs_answered(struct sim *s, char *missing, size_t size)
@@ -267,6 +269,7 @@ static void phase_liveness(struct sim *s)
     append_demand(s->append);
     askers_demand(s->askers);
     queues_demand(s->queues);
+    listeners_demand(s->listeners);
     cuts_demand(s->cuts);
     clerks_demand(s->clerks);
     uint64_t began = world_now(s->w);
@@ -279,6 +282,7 @@ static void phase_liveness(struct sim *s)
     append_quiet(s->append);
     askers_quiet(s->askers);
     queues_quiet(s->queues);
+    listeners_quiet(s->listeners);
     onlookers_quiet(s->onlookers);
     cuts_quiet(s->cuts);
     workload_demand_reads(s->workload);
@@ -345,6 +349,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->askers = askers_new(s);
     s->queues = queues_new(s);
     s->onlookers = onlookers_new(s);
+    s->listeners = listeners_new(s);
     s->cuts = cuts_new(s);
     s->clerks = clerks_new(s);
     for (uint32_t i = 0; i < s->founders; i++)
@@ -375,6 +380,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     append_free(s->append);
     askers_free(s->askers);
     queues_free(s->queues);
+    listeners_free(s->listeners);
     onlookers_free(s->onlookers);
     operator_free(s->operator);
     result->hash = world_hash(s->w);

@@ -85,7 +85,7 @@ struct sim_options {
                     X(leaders_asked) X(settings) X(weights)                                        \
     X(bank) X(transfers) X(audits) X(pairs) X(bank_refused) X(bank_unknown)                        \
     X(scribes) X(lists) X(lists_opened) X(lists_done) X(lists_refused) X(lists_unknown)                            \
-    X(onlookers) X(looks) X(stale_reads)                                                           \
+    X(onlookers) X(looks) X(stale_reads) X(listeners) X(messages) X(invalidated)                   \
     X(queues) X(queue_given) X(queue_taken) X(queue_unsure) X(queue_lost)                          \
     X(once_asked) X(once_done) X(once_again)                                                       \
     X(cutters) X(cuts) X(cuts_read) X(cuts_refused) X(cuts_unread) X(chains)                       \

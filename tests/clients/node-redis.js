@@ -117,4 +117,17 @@ for (const RESP of [2, 3]) {
     c.destroy();
   };
 }
+
+tests['node-redis caches, and is told of writes through another node'] = async () => {
+  const c = createClient({ RESP: 3, socket: { host: '127.0.0.1', port: ports[0] }, clientSideCache: { maxEntries: 100 } });
+  const writer = await open(ports[1], 2);
+  await c.connect();
+  for (let i = 0; i < 100; i++) {
+    await writer.set(`nr:cached:${i % 10}`, String(i));
+    await c.ping(); // it has read what was pushed
+    for (let again = 0; again < 3; again++) assert.strictEqual(await c.get(`nr:cached:${i % 10}`), String(i));
+  }
+  assert(c.clientSideCache.stats().hitCount > 150);
+  c.destroy(), writer.destroy();
+};
 runAll(tests);

@@ -251,9 +251,9 @@ TEST(an_expired_key_that_is_only_read_is_deleted_by_commit)
     cluster_run(&c, 310);
     client_says(k, "GET a", NIL);
     client_says(k, "GET a", NIL);
-    client_says(other, "GET a", NIL); /* and leaves its deletion to who has it locked */
+    client_say(other, "GET a"); /* waits for who has found it alive */
     client_says(k, "COMMIT", "+OK\r\n");
-    client_says(other, "GET a", NIL);
+    client_expect(other, NIL);
     client_says(k, "DBSIZE", ":1\r\n"); /* it was deleted once */
     cluster_deinit(&c);
 }

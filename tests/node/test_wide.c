@@ -85,6 +85,59 @@ TEST(no_key_comes_or_goes_beside_a_walk)
     cluster_deinit(&c);
 }
 
+TEST(a_flush_takes_nothing_that_was_sent_behind_it)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *k = client_open(&c, node);
+        client_says(k, "MULTI\r\nFLUSHDB\r\nSET d 1\r\nEXEC\r\nSET a 1\r\nSET b 1",
+                    OK QUEUED QUEUED "*2\r\n" OK OK OK OK);
+        client_says(k, "DBSIZE", ":3\r\n");
+        for (int i = 0; i < 2; i++) {
+            client_say(k, "EVAL \"redis.call(%s)\" 1 d\r\nSET a 1\r\nSET b 1",
+                       i ? "'del', 'a', 'b'" : "'flushdb'");
+            (void)kind_of_reply(k); /* done first, or not at all */
+            client_expect(k, OK OK);
+            client_says(k, "EXISTS a b", ":2\r\n");
+        }
+    }
+    cluster_deinit(&c);
+}
+
+TEST(no_writer_waits_for_an_idle_client_because_of_a_walk)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *idle = client_open(&c, 0), *k = client_open(&c, 1), *writer = client_open(&c, 2);
+    client_says(idle, "BEGIN\r\nSET a 1\r\nEVAL \"redis.call('dbsize')\" 0", OK OK);
+    assert_int_equal(kind_of_reply(idle), '-');
+    client_says(k, "MULTI\r\nDBSIZE\r\nEXEC", OK QUEUED);
+    for (int i = 0; i < 30; i++, cluster_run(&c, 50)) {
+        uint64_t began = world_now(c.w);
+        client_says(writer, "SET b 1", OK);
+        assert_true(world_now(c.w) - began < 250 * MILLISECOND);
+    }
+    client_says(idle, "COMMIT", OK);
+    client_expect(k, "*1\r\n:2\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(what_was_told_to_have_expired_does_not_come_back)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *one = client_open(&c, 1), *two = client_open(&c, 2);
+    client_says(k, "SET a v PX 400\r\nHSETEX b PX 400 FIELDS 1 f v", OK ":1\r\n");
+    client_says(k, "BEGIN\r\nPERSIST a\r\nHPERSIST b FIELDS 1 f", OK ":1\r\n*1\r\n:1\r\n");
+    cluster_run(&c, 600);
+    client_say(one, "GET a"), client_say(two, "HGET b f");
+    cluster_run(&c, 100);
+    client_says(k, "COMMIT", OK);
+    client_expect(one, "$1\r\nv\r\n"), client_expect(two, "$1\r\nv\r\n");
+    cluster_deinit(&c);
+}
+
 static void fill_hash(struct client *k, int from_mb, int to_mb)
 {
     for (int mb = from_mb; mb < to_mb; mb++) {

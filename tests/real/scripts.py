@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Scripts and functions on real processes, as clients use them: redis-py's register_script and pipelines, FCALL through any node, hostile
 scripts beside others' commands, libraries that go to a redis-server and come back.  scripts.py SYNOD [--long]"""
+import os
 import shutil
 import subprocess
 import sys
@@ -139,6 +140,20 @@ def answers(r):
         return r.ping()
     except Exception:
         return False
+
+
+@scenario(backends=("epoll",))
+def tokens_of_a_lock_rise_whoever_dies(env):
+    c = env.cluster().up()
+    with open(os.path.join(os.path.dirname(__file__), "../../examples/locks.lua"), encoding="utf-8") as code:
+        expect(c.ask("FUNCTION", "LOAD", code.read()) == b"locks")
+    for token, n in enumerate(c.nodes, 1):
+        expect(until(10, "the lock is free", lambda n=n: c.ask("FCALL", "lock", 1, "l", n.id, 60000)) == token)
+        n.kill()
+        n.start()
+        expect(c.wait_ready().ask("FCALL", "lock", 1, "l", "other", 100) is None and c.ask("FCALL", "unlock", 1, "l", token - 1) == 0)
+        expect(c.ask("FCALL_RO", "holder", 1, "l")[1] == token)
+        expect(c.ask("FCALL", "unlock", 1, "l", token) if token == 1 else c.ask("FCALL", "lock", 1, "l", n.id, 50) == token)
 
 
 if __name__ == "__main__":

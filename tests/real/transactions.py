@@ -210,7 +210,7 @@ def what_is_too_large_for_a_transaction_changes_nothing(env):
     a, b, d, _ = spread(c)
     k = c.nodes[1].conn()
     expect(k.do("SET", a, bytes(8 << 20)) == b"OK" and k.do("MSET", b, 1, d, 2) == b"OK")
-    for what, words in (("a reply of 72 MiB", [("GET", a)] * 9), ("56 MiB in one group", [("COPY", a, f"{{{b}}}{i}") for i in range(7)])):
+    for what, words in (("a reply of 72 MiB", [("GET", a)] * 9), ("56 MiB in one group", [("BITOP", "NOT", f"{{{b}}}{i}", a) for i in range(7)])):
         replies = k.pipeline([("MULTI",), ("INCR", b), ("INCR", d), *words, ("EXEC",)])
         expect(isinstance(replies[-1], Err) and replies[-1].startswith("ERR"), what, "is answered", repr(replies[-1])[:200])
         expect(k.do("MGET", b, d) == [b"1", b"2"] and k.do("DBSIZE") == 3, "something was done of", what)

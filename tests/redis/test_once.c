@@ -112,7 +112,8 @@ TEST(what_nobody_sends_is_refused)
     EXPECT_RUN(&w, "synod once t incr a b", BAD);
     EXPECT_RUN(&w, "synod once t flushall", BAD);
     EXPECT_RUN(&w, "synod once t synod once u incr a", BAD);
-    EXPECT_RUN(&w, "synod once t synod exec ''", BAD);
+    EXPECT_RUN(&w, "synod once t synod exec ''",
+               "ERR a request with a token needs a key: the answer is kept beside it");
     EXPECT_RUN(&w, "synod once '' incr a", BAD);
     EXPECT_RUN(&w,
                "synod once aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa "

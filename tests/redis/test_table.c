@@ -232,7 +232,7 @@ TEST(docs_are_maps_in_version_3_with_arguments_parsed_out_of_the_syntax)
         "[{'name': 'key', 'type': 'key', 'display_text': 'key', 'key_spec_index': 0}, "
         "{'name': 'value', 'type': 'string', 'display_text': 'value'}]}]}}");
     assert_non_null(strstr(world_run(&w, "command docs client"),
-                           "'subcommands': {'client|getname': {'summary': "));
+                           "'subcommands': {'client|caching': {'summary': "));
     (void)world_run(&w, "command docs"); /* well formed: the world checks the size of every reply */
     (void)world_run(&w, "command");
     w.version = 2;

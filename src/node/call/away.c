@@ -183,7 +183,8 @@ static void run(void *ctx)
 static void expire(void *ctx, struct view *v)
 {
     struct away *a = ctx;
-    const struct group *g = a->r->node->group[a->r->group];
+    struct group *g = a->r->node->group[a->r->group];
+    v->locks = &g->locks;
     struct reader r = reader_of(buf_bytes(&a->view.effects));
     struct effect e;
     struct object o;
@@ -192,7 +193,6 @@ static void expire(void *ctx, struct view *v)
         bool changed = e.op == EFFECT_DEL || e.op == EFFECT_PUT;
         if (!changed || !keys_is_meta(e.key)) continue;
         struct bytes key = keys_user(e.key, KEYS_META_HEAD);
-        if (locks_bar(&g->locks, key, LOCK_EXCLUSIVE)) continue;
         (void)object_get(v, key, &o);
         fields_sweep(v, key);
     }

@@ -478,9 +478,7 @@ static void went_abroad(struct request *r)
     if (r->gone)
         request_free(r);
     else if (later_began(r))
-        request_error(r, "TRYAGAIN its keys turned out to be of several groups (a script came to "
-                         "some that it did not declare, or a group was split), and what was sent "
-                         "behind it was done first; nothing of it was done, send it again");
+        request_error(r, TEXT_OVERTAKEN);
     else
         r->node->call->abroad(r);
 }

@@ -142,6 +142,10 @@ void request_free_all(struct node *n);
 #define TEXT_NOT_DONE                                                                              \
     "TRYAGAIN the leadership of the group moved before this was done; nothing was changed, send "  \
     "it again"
+#define TEXT_OVERTAKEN                                                                             \
+    "TRYAGAIN its keys turned out to be of several groups (a script came to "                      \
+    "some that it did not declare, or a group was split), and what was sent "                      \
+    "behind it was done first; nothing of it was done, send it again"
 #define TEXT_UNKNOWN                                                                               \
     "UNKNOWN the leader was lost before the outcome was known; the write may or may not have "     \
     "been done"

@@ -114,6 +114,7 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
     if (k.too_long)
         reply_error(out, "ERR key is longer than 64 KiB, the limit in synod");
     else if (k.group == -2 || keyless || k.count > KEYS_AT_ONCE ||
+             (cmd->kind == CMD_IS_BATCH && script_walks(cmd, &request)) ||
              script_goes_abroad(n, cmd, &request))
         *slot = SLOT_SEVERAL;
     else

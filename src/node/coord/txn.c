@@ -13,6 +13,8 @@
 
 #include <inttypes.h>
 
+#define WALK_PAUSE  8    /* times as long as it kept writers waiting in vain, at most */
+#define PAUSE_MAX   2000 /* ms */
 #define AGAIN_AFTER (20 * MS)
 #define LOCK_ITEMS                                                                                 \
     1000 /* that are asked for at once: the leader locks and reads them in one turn */
@@ -339,6 +341,7 @@ static struct transaction *try_again(struct transaction *t)
     struct transaction *next = transaction_new(n, t->r);
     n->stats.txn_retried++;
     uint64_t wait = 1ull << (t->tries < 6 ? t->tries : 6);
+    if (t->parts && t->part[0].walks) wait += WALK_PAUSE * (n->now - t->tried_at) / MS;
     t->r = NULL;
     if (t->trace) txn_trace_again(t, next);
     next->start = t->start;
@@ -346,7 +349,8 @@ static struct transaction *try_again(struct transaction *t)
     next->deadline = t->deadline;
     next->tries = t->tries + 1;
     next->nil = t->nil;
-    next->begin_at = n->now + prng_below(&n->random, wait * MS) + 1;
+    next->begin_at =
+        n->now + prng_below(&n->random, (wait < PAUSE_MAX ? wait : PAUSE_MAX) * MS) + 1;
     return next;
 }
 
@@ -356,7 +360,9 @@ static void aborted(struct transaction *t)
     struct buf text = {0};
     if (t->unwatched && t->r->command->kind == CMD_IS_ONCE) { /* perhaps it was itself who wrote */
         try_again(t)->nil = true;
-    } else if (t->unwatched) { /* somebody wrote to what it watched */
+        return;
+    }
+    if (t->unwatched) { /* somebody wrote to what it watched */
         buf_clear(&t->reply);
         reply_nil_array(&(struct reply){&t->reply, t->r->version});
         transaction_answer(t);
@@ -486,6 +492,7 @@ static void again(struct transaction *t)
 static void begin(struct transaction *t)
 {
     t->begun = true;
+    t->tried_at = t->node->now;
     t->r->begun = true;
     if (t->r->gone) {
         t->over = true;

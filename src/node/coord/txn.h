@@ -40,7 +40,7 @@ struct transaction {
     struct alarm look;
     struct request *r; /* NULL: it was answered, or another try has it */
     struct txn_id id;
-    uint64_t start, began_at, deadline, begin_at, again_at;
+    uint64_t start, began_at, tried_at, deadline, begin_at, again_at;
     uint32_t tries, open, fetches; /* open: asks that were not answered */
     bool begun, over, retries, unwatched, free_of_room;
     bool nil; /* a request with a token, whose EXEC is nil unless it was done */

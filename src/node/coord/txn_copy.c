@@ -35,6 +35,7 @@ static void read_next(struct transaction *t)
 {
     uint64_t now = t->node->now;
     if (t->tries < TRIES_MAX) *(t->view ? &t->wait_until : &t->deadline) = now + REQUEST_DEADLINE;
+    request_until(t->r, now + REQUEST_DEADLINE);
     if (now >= t->ask_at) {
         t->ask_at = now + KEEP_EVERY;
         for (uint32_t i = 0; i < t->parts; i++)

@@ -267,8 +267,39 @@ static void go_on(struct transaction *t, const struct view *v)
         fetch_more(t, v);
 }
 
+static bool is_about(const struct transaction *t, const struct command *cmd, uint16_t slot)
+{
+    uint32_t part = transaction_part_of(t, t->node->slot_group[slot]);
+    if (part == t->parts) return false;
+    bool one_key = cmd->first && cmd->first == cmd->last &&
+                   !(cmd->flags & (CMD_NUMKEYS | CMD_ROAMS)) && !cmd->keys;
+    for (uint32_t i = 0; i < t->items; i++)
+        if (t->item[i].part == part &&
+            (!one_key || txn_slot(t->item[i].mode, t->item[i].key) == slot))
+            return true;
+    return t->part[part].walks;
+}
+
+/* It was sent as a command of one group, so those behind it did not wait. Was one of them about
+ * keys that it has come to since? */
+static bool is_overtaken(const struct transaction *t)
+{
+    const struct client *c = t->r->client;
+    for (uint32_t i = c ? (uint32_t)(t->r->seq - c->answer_seq) + 1 : 0; c && i < c->answer_count;
+         i++) {
+        const struct answer *a = client_answer_at(c, i);
+        const struct request *o = a->request;
+        if (o ? o->keyed && o->state != REQUEST_WAITING && !o->refused &&
+                    is_about(t, o->command, o->slot)
+              : a->ran && a->slot >= 0 && is_about(t, a->ran, (uint16_t)a->slot))
+            return true;
+    }
+    return false;
+}
+
 static void vote(struct transaction *t, const struct view *v)
 {
+    if (t->roams && is_overtaken(t)) return refuse(t, TEXT_OVERTAKEN);
     if (t->view || t->roams) transaction_put_all_items(t);
     split_effects(t, v);
     buf_append_bytes(&t->notices, buf_bytes(&v->notices));
@@ -298,6 +329,7 @@ static void view_run(struct transaction *t, struct view *v)
     v->db = t->r->db;
     v->touch = touch;
     v->coordinates = true;
+    v->interactive = t->view;
     v->touch_ctx = t;
     t->wants = false;
     t->used = 0;

@@ -282,12 +282,11 @@ static uint64_t stale_tell(struct node *n, uint16_t id, struct bytes keys)
     static const uint64_t all = STALE_ALL;
     struct post_peer *pp = &n->post->peer[id];
     struct peer *p = peer_at(n, id);
-    bool heard = p && ring_node_heard(n, id);
-    if (keys.size && (!heard || waits_for(p) + keys.size > QUEUE_MAX / 2)) pp->missed = true;
-    if (!heard) return n->round;
-    if (pp->missed || keys.size) buf_blob(row_for(p, 's'), pp->missed ? bytes_of(&all, 8) : keys);
-    pp->missed = false;
-    return pp->knows;
+    bool room = p && waits_for(p) + keys.size < QUEUE_MAX / 2;
+    if (room && (pp->missed || keys.size))
+        buf_blob(row_for(p, 's'), pp->missed ? bytes_of(&all, 8) : keys);
+    pp->missed = !room && (pp->missed || keys.size);
+    return ring_node_heard(n, id) ? pp->knows : n->round;
 }
 
 static void stale_turn(struct node *n)

@@ -109,6 +109,7 @@ struct tracker {
     struct buf prefixes; /* blobs */
     struct buf batch;    /* keys for its next message, as bulk strings */
     uint32_t batched;
+    const void *batch_of; /* which prefix */
 };
 
 struct tracking {

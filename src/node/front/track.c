@@ -92,15 +92,18 @@ static void flush(struct node *n)
         forget(n, LIST_OF(all->oldest.next, struct tracked, link), STALE_ALL);
 }
 
-static bool wants(const struct tracker *t, struct bytes key)
+/* A message has keys of one prefix. */
+static void broadcast(struct tracker *t, struct bytes key, uint64_t writer)
 {
     const struct client *c = t->client;
     for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_left(&r);) {
         struct bytes prefix = reader_blob(&r);
-        if (prefix.size <= key.size && bytes_equal(prefix, bytes_of(key.data, prefix.size)))
-            return !c->ticket || user_may_read(c->user, c->db, key);
+        if (prefix.size > key.size || !bytes_equal(prefix, bytes_of(key.data, prefix.size)))
+            continue;
+        if (t->batched && t->batch_of != prefix.data) tell(t);
+        t->batch_of = prefix.data;
+        if (!c->ticket || user_may_read(c->user, c->db, key)) (void)batch_add(t, key, writer);
     }
-    return false;
 }
 
 void track_stale(struct node *n, struct bytes keys)
@@ -114,8 +117,7 @@ void track_stale(struct node *n, struct bytes keys)
         struct tracked *k = map_get(&all->keys, hash64(key, n->post->seed));
         if (k) forget(n, k, writer);
         for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
-            if (wants(LIST_OF(l, struct tracker, link), key))
-                (void)batch_add(LIST_OF(l, struct tracker, link), key, writer);
+            broadcast(LIST_OF(l, struct tracker, link), key, writer);
     }
     for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
         if (LIST_OF(l, struct tracker, link)->batched) tell(LIST_OF(l, struct tracker, link));

@@ -8,6 +8,9 @@
 #include "node/seat/seat.h"
 #include "redis/txn.h"
 
+#define WALK_WAIT                                                                                  \
+    (200 * MS) /* for all keys of a group, while the writers of others wait for it                 \
+                */
 #define QUIET_TIME (500 * MS)
 
 /* ---- around an evaluation ---- */
@@ -50,7 +53,7 @@ static void make_way(struct group *g, uint64_t age, bool has)
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                  uint64_t came)
 {
-    struct txn_id id;
+    struct txn_id id = {0};
     if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
         bool quiet = g->alone_at || (txn_start(a) > g->quiet_age && !group_due(g, g->quiet_until));
@@ -63,7 +66,12 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
     if (cmd->flags & CMD_WALK || only_counts) return may_walk(g, came);
     bool may = txn_admits(&g->locks, cmd, a, g->node->now);
     if (may) group_busy(g);
-    if (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5])) make_way(g, txn_start(a), may);
+    if (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5])) {
+        bool late = !may && group_due(g, came + WALK_WAIT);
+        make_way(g, txn_start(a), may || late);
+        if (late && locks_find(&g->locks, id)) locks_drop(&g->locks, locks_find(&g->locks, id));
+        may |= late; /* to be told that it has lost */
+    }
     if (!may && cmd->spread != CMD_SPREAD_NONE) (void)txn_quiet(g); /* FLUSHALL: all keys */
     return may;
 }
