@@ -32,13 +32,6 @@ uint8_t *buf_grow(struct buf *b, size_t size)
     return b->data + b->size;
 }
 
-void buf_append(struct buf *b, const void *data, size_t size)
-{
-    if (size == 0) return;
-    memcpy(buf_reserve(b, size), data, size);
-    b->size += size;
-}
-
 void buf_drop_front(struct buf *b, size_t size)
 {
     ASSERT(size <= b->size);
@@ -89,7 +82,7 @@ void buf_varint(struct buf *b, uint64_t v)
 
 void buf_blob(struct buf *b, struct bytes s)
 {
-    buf_varint(b, s.size);
+    s.size < 128 ? buf_u8(b, (uint8_t)s.size) : buf_varint(b, s.size);
     buf_append_bytes(b, s);
 }
 

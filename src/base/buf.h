@@ -25,7 +25,12 @@ static inline uint8_t *buf_reserve(struct buf *b, size_t size)
     if (__builtin_expect(b->capacity - b->size < size, 0)) return buf_grow(b, size);
     return b->data + b->size;
 }
-void buf_append(struct buf *b, const void *data, size_t size);
+static inline void buf_append(struct buf *b, const void *data, size_t size)
+{
+    if (size == 0) return;
+    memcpy(buf_reserve(b, size), data, size);
+    b->size += size;
+}
 /* Removes the first `size` bytes (memmove). */
 void buf_drop_front(struct buf *b, size_t size);
 void buf_printf(struct buf *b, const char *format, ...) __attribute__((format(printf, 2, 3)));

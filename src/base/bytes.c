@@ -120,6 +120,7 @@ bool bytes_glob(struct bytes pat, struct bytes text, bool nocase)
         bool ok = false;
         if (p < pat.size && pat.data[p] == '*') {
             star = p++;
+            if (p == pat.size) return true;
             mark = t;
             continue;
         }

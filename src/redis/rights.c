@@ -5,9 +5,7 @@ static bool has_key(const struct selector *s, unsigned need, struct bytes key)
     for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_left(&r);) {
         uint8_t met = reader_u8(&r);
         struct bytes pattern = reader_blob(&r);
-        if ((met & need) == need &&
-            (bytes_equal(pattern, BYTES("*")) || bytes_glob(pattern, key, false)))
-            return true;
+        if ((met & need) == need && bytes_glob(pattern, key, false)) return true;
     }
     return false;
 }
@@ -40,7 +38,10 @@ static void judge_key(void *ctx, struct bytes key)
 static struct denial judge_keys(const struct selector *s, const struct command *c,
                                 const struct cmd_args *a)
 {
-    struct judging j = {s, needs_of_keys(c, a), {.command = c}};
+    /* Most rules allow both, and then it need not be looked up what the command does. */
+    struct judging j = {s, {NEED_BOTH, NEED_BOTH}};
+    if (c->first && command_keys(c, a, judge_key, &j) && !j.denial.kind) return j.denial;
+    j = (struct judging){s, needs_of_keys(c, a), {.command = c}};
     if (needs_of_all(c) & NEED_BOTH & ~(unsigned)s->of_all || !command_keys(c, a, judge_key, &j))
         return (struct denial){DENIED_KEY, c, BYTES("*")};
     return j.denial;

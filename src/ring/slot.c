@@ -27,10 +27,10 @@ static const uint16_t crc_table[256] = {
 
 uint16_t slot_crc16(struct bytes s)
 {
-    uint16_t crc = 0;
-    for (size_t i = 0; i < s.size; i++)
-        crc = (uint16_t)(crc << 8 ^ crc_table[(crc >> 8 ^ s.data[i]) & 0xff]);
-    return crc;
+    uint32_t crc = 0; /* what is shifted beyond 16 bits is never looked at */
+    for (const uint8_t *at = s.data; s.size--; at++)
+        crc = crc << 8 ^ crc_table[(uint8_t)(crc >> 8) ^ *at];
+    return (uint16_t)crc;
 }
 
 uint16_t slot_of(struct bytes key)

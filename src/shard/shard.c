@@ -201,6 +201,7 @@ static void hint_lower(struct shard *s, struct bytes key)
     uint16_t slot = be16_get(key.data);
     uint64_t *hint = &s->expiry_hint[slot - s->slot_lo], ms = be64_get(key.data + 3);
     if (*hint && ms < *hint) *hint = ms ? ms : 1;
+    if (*hint < s->expiry_first) s->expiry_first = *hint;
 }
 
 static bool key_is_ours(const struct shard *s, struct bytes key)
@@ -398,6 +399,7 @@ static void slots_grow(struct shard *s, uint16_t slot_hi)
     size_t had = (size_t)(s->slot_hi - s->slot_lo), slots = (size_t)(slot_hi - s->slot_lo);
     tally_resize(&s->tally, slot_hi);
     s->expiry_hint = mem_realloc(s->expiry_hint, slots * sizeof *s->expiry_hint);
+    s->expiry_first = 0;
     memset(s->expiry_hint + had, 0, (slots - had) * sizeof *s->expiry_hint);
     s->slot_hi = slot_hi;
 }
@@ -519,8 +521,8 @@ void shard_lost(struct shard *s)
     if (!MUTANT(MUTANT_KEEP_PENDING)) space_drop_pending(s->space);
     batch_empty(s);
     /* What was expired may be there again. */
-    if (s->written_high > s->applied)
-        memset(s->expiry_hint, 0, (size_t)(s->slot_hi - s->slot_lo) * sizeof *s->expiry_hint);
+    if (s->written_high > s->applied) s->expiry_first = 0;
+    memset(s->expiry_hint, 0, (size_t)(s->slot_hi - s->slot_lo) * sizeof *s->expiry_hint);
     s->written_high = s->applied;
     tally_forget_pending(&s->tally);
     s->next = s->boundary = s->passed = 0;
@@ -752,9 +754,10 @@ int64_t shard_expire(struct shard *s, struct view *v,
                      int64_t wall_ms, uint64_t random)
 {
     uint32_t looked = 0;
-    uint64_t next = (uint64_t)wall_ms + 60000;
+    bool due = s->expiry_first <= (uint64_t)wall_ms;
+    uint64_t next = due ? UINT64_MAX : s->expiry_first;
     if (s->boundary || s->sealed) return 1;
-    for (uint16_t slot = s->slot_lo; slot < s->slot_hi; slot++) {
+    for (uint16_t slot = s->slot_lo; due && slot < s->slot_hi; slot++) {
         uint64_t *hint = &s->expiry_hint[slot - s->slot_lo];
         if (*hint <= (uint64_t)wall_ms) {
             if (s->batch.size >= s->batch_max || looked++ >= EXPIRE_SLOTS) return 1;
@@ -763,6 +766,8 @@ int64_t shard_expire(struct shard *s, struct view *v,
         }
         if (*hint < next) next = *hint;
     }
+    s->expiry_first = next;
+    if (next > (uint64_t)wall_ms + 60000) return 60000;
     return (int64_t)next > wall_ms + SHARD_EXPIRE_MS ? (int64_t)next - wall_ms : SHARD_EXPIRE_MS;
 }
 

@@ -85,6 +85,7 @@ struct shard {
     uint64_t upto;    /* whoever has applied that has all that the last evaluation read and wrote */
     struct buf batch; /* value of the entry to propose: header and effects; empty: nothing */
     uint64_t *expiry_hint; /* per slot: no key expires before this (ms); 0: not known */
+    uint64_t expiry_first; /* none of these is less */
 
     uint64_t flushed;              /* position up to which the engine has everything */
     size_t batch_max, effects_max; /* bytes: SHARD_BATCH_MAX and SHARD_EFFECTS_MAX, or less */
