@@ -14,7 +14,7 @@ bool notice_next(struct reader *r, struct notice *n)
     n->kind = reader_u8(r);
     n->channel = reader_blob(r);
     n->message = reader_blob(r);
-    r->bad |= n->kind >= TOPIC_PATTERN;
+    r->bad |= n->kind >= TOPIC_PATTERN && n->kind != NOTICE_READ;
     return !r->bad;
 }
 

@@ -11,7 +11,11 @@
 /* Three spaces of names. Notices are for the first two; patterns match those of the first. */
 enum topic_kind { TOPIC_CHANNEL, TOPIC_SHARD, TOPIC_PATTERN, TOPIC_KINDS };
 
-#define NOTICES_MAX (16u << 20) /* bytes, of one command or transaction */
+/* A notice of this kind is for no subscriber: a script has read the key that is its channel
+ * (node/front/track.c). None is added to NOTICE_READS_MAX bytes. */
+#define NOTICE_READ      TOPIC_KINDS
+#define NOTICE_READS_MAX (1u << 20)
+#define NOTICES_MAX      (16u << 20) /* bytes, of one command or transaction */
 
 struct notice {
     uint8_t kind;

@@ -1,5 +1,6 @@
 /* The table `redis`. */
 #include "base/mem.h"
+#include "redis/notice.h"
 #include "redis/walk.h"
 #include "redis/user.h"
 #include "redis/events.h"
@@ -78,6 +79,8 @@ static void touch_key(void *ctx, struct bytes key)
 {
     struct touching *t = ctx;
     (void)view_touch(t->view, key, t->writes);
+    if (t->view->tells_reads && !t->writes && t->view->notices.size < NOTICE_READS_MAX)
+        notice_put(&t->view->notices, &(struct notice){NOTICE_READ, key});
 }
 
 /* What a node answers by itself, and a script may ask. */

@@ -62,7 +62,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->touch = NULL;
     v->audience = NULL;
     v->events = 0;
-    v->scripted = v->coordinates = v->interactive = v->locking = false;
+    v->scripted = v->coordinates = v->interactive = v->locking = v->tells_reads = false;
     v->user = NULL;
     buf_clear(&v->facts);
     buf_clear(&v->notices);

@@ -96,6 +96,7 @@ struct view {
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
     struct buf notices;              /* what is published once this is done (redis/notice.h) */
     const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */
+    bool tells_reads;                /* scripts do, by notices */
     bool interactive;                /* its commands come one by one: BEGIN */
     bool locking;                    /* it is a transaction's LOCK, at a leader */
     bool coordinates;                /* its source is what groups have handed to a transaction */

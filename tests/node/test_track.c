@@ -77,6 +77,22 @@ TEST(it_is_told_behind_the_reply_that_is_stale)
     cluster_deinit(&c);
 }
 
+TEST(what_a_script_reads_is_tracked_though_it_is_written_before_the_reply)
+{
+    struct cluster c;
+    uint32_t leader = begin(&c), slow = cluster_leader(&c, 1);
+    struct client *k = tracker(&c, leader, ""), *writer = client_open(&c, leader);
+    does(k, "EVAL_RO \"return redis.call('get', 'a')\" 1 b");
+    does(writer, "SET a 1");
+    client_expect(k, STALE("a"));
+    for (uint32_t i = 0; i < 3; i++) world_disk(c.w, i)->write_ns = 50 * MILLISECOND;
+    client_say(k, "EVAL \"redis.call('incr', '{c}') return redis.call('get', 'c')\" 1 {c}");
+    cluster_run(&c, 5);
+    does(client_open(&c, slow), "SET c 1");
+    client_expect(k, "_\r\n" STALE("c"));
+    cluster_deinit(&c);
+}
+
 TEST(who_is_cut_off_forgets_all_and_holds_no_writer_up)
 {
     struct cluster c;

@@ -236,6 +236,7 @@ static inline void node_equip(const struct node *n, uint32_t ticket, struct view
     v->databases = node_databases(n);
     v->audience = n->audience;
     v->events = n->ring.events;
+    v->tells_reads = n->stale.wanted;
 }
 void node_log(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void node_fatal(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -171,6 +171,7 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
 
 bool front_keeps(struct request *r)
 {
+    if (r->client->tracker) track_replied(r);
     if (r->watching) multi_watched(r);
     if (r->selects) multi_selected(r);
     return block_begins(r);

@@ -318,7 +318,7 @@ bool post_turn(struct node *n)
     struct notice notice;
     if (n->notices.size) {
         for (struct reader r = reader_of(buf_bytes(&n->notices)); notice_next(&r, &notice);)
-            route(n, &notice);
+            if (notice.kind != NOTICE_READ) route(n, &notice);
         buf_deinit(&n->notices);
     }
     if (post->queue.size) {

@@ -98,11 +98,14 @@ void post_peer_lost(struct peer *p);
 
 /* ---- track.c ---- */
 
+#define TRACK_RECENT 8192
+
 struct tracker {
     struct list link; /* tracking->broadcast, or alone */
     struct client *client;
-    uint64_t redirect; /* the id of who is told in its place; 0: none */
-    uint64_t seq;      /* of the answer to its CLIENT TRACKING */
+    uint64_t redirect;      /* the id of who is told in its place; 0: none */
+    uint64_t seq;           /* of the answer to its CLIENT TRACKING */
+    uint64_t scripts_until; /* answers before this one may be of scripts that it caches */
     bool bcast, optin, optout, noloop;
     bool caching;        /* CLIENT CACHING was said for its next command */
     bool broken;         /* that other client has gone */
@@ -120,6 +123,8 @@ struct tracking {
     uint64_t keys_max, items, bytes, prefixes;
     bool unsure; /* not all nodes tell this one what they write */
     uint64_t flush_at;
+    uint64_t written_at[TRACK_RECENT]; /* by a key's hash: for what is known to be read only
+                                          afterwards */
 };
 
 void track_init(struct node *n);
@@ -127,6 +132,8 @@ void track_begin(struct client *c, const struct tracker *how); /* takes its pref
 void track_end(struct client *c);
 /* Of one that tracks, before its command is carried out. */
 void track_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
+void track_replied(
+    struct request *r); /* ... and when it has its reply: what its scripts have read */
 void track_stale(struct node *n, struct bytes keys); /* as node->stale has them */
 void track_turn(struct node *n, bool sure);
 

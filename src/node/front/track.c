@@ -114,7 +114,9 @@ void track_stale(struct node *n, struct bytes keys)
         uint64_t writer = reader_u64(&r);
         if (writer == STALE_ALL) return flush(n);
         struct bytes key = reader_blob(&r);
-        struct tracked *k = map_get(&all->keys, hash64(key, n->post->seed));
+        uint64_t hash = hash64(key, n->post->seed);
+        struct tracked *k = map_get(&all->keys, hash);
+        all->written_at[hash % TRACK_RECENT] = n->now;
         if (k) forget(n, k, writer);
         for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
             broadcast(LIST_OF(l, struct tracker, link), key, writer);
@@ -171,12 +173,35 @@ static void remember(void *ctx, struct bytes key)
 
 void track_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    const struct tracker *t = c->tracker;
-    bool reads = cmd->flags & (CMD_READONLY | CMD_SCRIPT);
+    struct tracker *t = c->tracker;
+    bool reads = cmd->flags & CMD_READONLY && !(cmd->flags & CMD_SCRIPT);
     if (!cmd->fn || (cmd->awaits && !reads)) return; /* nothing waits behind who may for ever */
     if (!MUTANT(MUTANT_STALE_FIRST)) c->pushes_after = c->answer_seq + c->answer_count + 1;
-    if (reads && cmd->first && !t->bcast && (t->optin ? t->caching : !t->caching))
-        (void)command_keys(cmd, a, remember, c);
+    if (t->bcast || t->optin != t->caching) return;
+    if (cmd->flags & CMD_SCRIPT) t->scripts_until = c->session ? UINT64_MAX : c->pushes_after;
+    if (reads && cmd->first) (void)command_keys(cmd, a, remember, c);
+}
+
+static void was_read(void *ctx, struct bytes key)
+{
+    const struct request *r = ctx;
+    uint64_t at = r->node->tracking->written_at[hash64(key, r->node->post->seed) % TRACK_RECENT];
+    at >= r->came ? (void)batch_add(r->client->tracker, key, 0) : remember(r->client, key);
+}
+
+/* As in Redis, of a script that reads at all the keys that it declares count too. */
+void track_replied(struct request *r)
+{
+    struct tracker *t = r->client->tracker;
+    struct reader all = reader_of(buf_bytes(&r->notices));
+    bool reads = false;
+    if (r->seq >= t->scripts_until) return;
+    if (r->notices.size >= NOTICE_READS_MAX) return tell(t);
+    for (struct notice read; notice_next(&all, &read);)
+        if (read.kind == NOTICE_READ) was_read(r, read.channel), reads = true;
+    if (reads && !t->batched && r->command->flags & CMD_SCRIPT)
+        (void)command_keys(r->command, &r->args, was_read, r);
+    if (t->batched) tell(t);
 }
 
 static uint64_t prefix_count(const struct tracker *t)
@@ -193,6 +218,7 @@ void track_begin(struct client *c, const struct tracker *how)
     struct tracker *t = mem_dup(how, sizeof *t);
     t->client = c;
     t->seq = c->tracker ? c->tracker->seq : c->answer_seq + c->answer_count;
+    t->scripts_until = c->tracker ? c->tracker->scripts_until : 0;
     track_end(c);
     c->tracker = t;
     t->bcast ? list_push(&all->broadcast, &t->link) : list_init(&t->link);

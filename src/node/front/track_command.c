@@ -13,9 +13,12 @@ static bool add_prefix(struct local *l, struct tracker *t, struct bytes prefix)
         struct bytes other = reader_blob(&r);
         size_t both = other.size < prefix.size ? other.size : prefix.size;
         if (bytes_equal(other, prefix)) return true;
-        if (bytes_equal(bytes_of(other.data, both), bytes_of(prefix.data, both)))
-            return REFUSE("ERR Prefix '%.*s' overlaps with '%.*s': keep the shorter one",
-                          (int)other.size, other.data, (int)prefix.size, prefix.data);
+        if (!bytes_equal(bytes_of(other.data, both), bytes_of(prefix.data, both))) continue;
+        bool had =
+            l->c->tracker && (size_t)(r.at - t->prefixes.data) <= l->c->tracker->prefixes.size;
+        struct bytes first = had ? prefix : other, second = had ? other : prefix; /* as Redis */
+        return REFUSE("ERR Prefix '%.*s' overlaps with '%.*s': keep the shorter one",
+                      (int)first.size, first.data, (int)second.size, second.data);
     }
     buf_blob(&t->prefixes, prefix);
     return true;

@@ -66,6 +66,7 @@ static void run_command(void *ctx, struct view *v)
     v->reply_max = before + r->room;
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
     node_equip(r->group->node, r->ticket, v);
+    v->tells_reads &= r->leads;
     v->touch = touch;
     v->touch_ctx = r;
     if (seat_may_read_away(r->command))
