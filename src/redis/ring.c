@@ -77,7 +77,9 @@ static void join_rows(struct change *c, struct joiner *j, struct ring_node *n)
         n->state = RING_NODE_JOINING;
         n->since_ms = c->v->now_ms;
     }
-    if (j->same.id && j->rival.id) { /* one of the two has moved; the other says where it is now */
+    bool again = j->same.id && j->rival.state == RING_NODE_GONE && !strcmp(j->same.peer, n->peer);
+    if (j->same.id && j->rival.id &&
+        !again) { /* one of the two has moved; the other says where it is now */
         j->rival.peer[0] = 0;
         node_put(c, &j->rival);
     } else if (j->rival.id && j->rival.state != RING_NODE_GONE) { /* its disk is lost */

@@ -156,6 +156,9 @@ TEST(a_new_disk_at_the_address_of_a_live_node_is_refused_and_of_a_dead_one_takes
     EXPECT_RUN(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z", "4");
     assert_int_equal(node_of(&w, 2).state, RING_NODE_GONE);
     assert_int_equal(node_of(&w, 2).disk, 102);
+    EXPECT_RUN(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z",
+               "4"); /* said twice: it stays the heir */
+    assert_int_equal(node_of(&w, 2).peer[0], '1');
     world_deinit(&w);
 }
 

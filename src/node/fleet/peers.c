@@ -711,6 +711,16 @@ static void hang_up(struct peer *p)
 
 static void peer_free(struct peer *p);
 
+/* Another node lives where it did: each HELLO there would end that one's connection (seed 700442).
+ */
+static bool is_displaced(const struct node *n, const struct peer *p)
+{
+    for (int i = 1; i <= n->node_max; i++)
+        if (n->peers[i] && n->peers[i]->out_ready && !strcmp(n->peers[i]->address, p->address))
+            return true;
+    return ring_heir(n, p->id);
+}
+
 void peers_turn(struct node *n)
 {
     bool beat = n->taking_part && n->now >= n->heartbeat_at && may_beat(n);
@@ -727,7 +737,7 @@ void peers_turn(struct node *n)
         if (p->out_ready && (outdated || n->now > p->heard_at + PEER_SILENCE)) hang_up(p);
         bool may = !p->out && node_due(n, p->dial_at) &&
                    past_is_noted(n); /* a HELLO says what is on disk */
-        if (p->address[0] && may && !ring_heir(n, p->id)) dial(p);
+        if (p->address[0] && may && !is_displaced(n, p)) dial(p);
         struct buf *out = beat ? peer_out(n, p->id) : NULL;
         if (!out) continue;
         struct lease_heartbeat hb = lease_send(&n->leases, p->id, io_now(n->io));
