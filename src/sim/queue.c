@@ -4,7 +4,8 @@
 #include "sim/reply.h"
 
 #define QUEUES_MAX 3
-#define GIVER      0 /* caller */
+#define AHEAD_MAX  50 /* jobs that surely wait; then one a second is given */
+#define GIVER      0  /* caller */
 
 enum job { JOB_GIVEN = 1, JOB_TAKEN = 2 };
 
@@ -12,7 +13,9 @@ struct queues {
     struct callers callers;
     char key[QUEUES_MAX][CALLER_KEY_MAX];
     uint32_t keys;
-    struct buf job;  /* enum job of each */
+    struct buf job; /* enum job of each */
+    uint64_t given_at;
+    uint32_t taken;
     uint32_t doubts; /* takers that got no answer */
     bool wants[CALLERS_MAX];
     bool gives; /* the last job is not surely given yet */
@@ -31,7 +34,11 @@ static bool give(struct queues *q, struct caller *c)
 {
     char token[40], number[24];
     if (!q->gives) {
-        if (q->quiet) return false;
+        uint64_t now = world_now(q->callers.s->w);
+        bool ahead = q->job.size > q->taken + q->doubts + AHEAD_MAX;
+        if (q->quiet || (ahead && now < q->given_at + SECOND))
+            return false; /* takers may wait at the empty queue */
+        q->given_at = now;
         buf_u8(&q->job, 0);
         q->gives = true;
     }
@@ -95,6 +102,7 @@ static void taken(struct queues *q, struct caller *c, struct bytes whole)
                  c->id, (long long)job);
     } else {
         q->job.data[job] |= JOB_TAKEN;
+        q->taken++;
         q->wants[c->id] = false;
         SIM_COUNT(q->callers.s, queue_taken);
     }
