@@ -440,6 +440,8 @@ static const char differences[] =
     "\n## What differs from Redis 7.0\n\nThe tests of its own suite that fail are of these "
     "kinds.\n\n| | why |\n|---|---|\n"
     "| maxmemory, eviction, idle times | data is on disk, and nothing is evicted |\n"
+    "| client-side caching: the order of pushes; a flush in MULTI | pushes come from the keys' "
+    "leaders; such a flush names its keys |\n"
     "| MIGRATE, SWAPDB, PFSELFTEST, LATENCY's events | not built |\n"
     "| BUSY, SCRIPT KILL, long scripts | a script is stopped at its limit, and has done nothing |\n"
     "| DEBUG, CONFIG and INFO of buffers, AOF, lazy freeing, reference counts | they are of "
