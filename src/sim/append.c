@@ -22,6 +22,8 @@ struct scribe {
     struct cycles_op op[READS_MAX];
     uint32_t ops;
     uint64_t call;
+    char age[24]; /* for BEGIN RETRY, as the last TXNABORT named it; or empty */
+
     bool wants;                /* it must get a transaction done */
     uint32_t last_from, lasts; /* keys whose last state it is to read */
 };
@@ -100,7 +102,11 @@ static void put_op(struct append_work *a, struct caller *c, const struct cycles_
 static void put_transaction(struct append_work *a, struct caller *c, struct scribe *t)
 {
     t->ops = (uint32_t)draw(a, 1, OPS_MAX);
-    caller_put(c, c->opened ? "BEGIN" : "MULTI", NULL, NULL);
+    if (c->opened && *t->age)
+        caller_put(c, "BEGIN", "RETRY", t->age);
+    else
+        caller_put(c, c->opened ? "BEGIN" : "MULTI", NULL, NULL);
+
     for (uint32_t i = 0; i < t->ops; i++) {
         t->op[i] = op_draw(a, draw(a, 0, 1));
         put_op(a, c, &t->op[i]);
@@ -244,10 +250,24 @@ static void scribe_note(struct append_work *a, uint32_t id, enum cycles_outcome 
               a->scribes.caller[id].node + 1, number, ask_names[t->what], outcomes[outcome]);
 }
 
+/* Only who begins again as the error says is promised to win in the end. */
+static void note_age(struct scribe *t, struct bytes error)
+{
+    static const char advice[] = "BEGIN RETRY ";
+    size_t digits = 0, at = 0;
+    while (at < error.size && !bytes_begins(bytes_of(error.data + at, error.size - at), advice))
+        at++;
+    for (at += sizeof advice - 1;
+         at < error.size && error.data[at] != ' ' && digits + 1 < sizeof t->age; at++)
+        t->age[digits++] = (char)error.data[at];
+    t->age[digits] = 0;
+}
+
 static void scribe_ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
 {
     struct append_work *a = ctx;
     struct scribe *t = &a->scribe[c->id];
+    if (c->opened) note_age(t, whole);
     if (how == CALLER_REFUSED) {
         SIM_COUNT(a->scribes.s, lists_refused);
         scribe_note(a, c->id, CYCLES_ABORTED);

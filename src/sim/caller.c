@@ -73,7 +73,7 @@ static bool is_refusal(struct bytes text)
                                         "LOADING",          "BUSY",        "MASTERDOWN",
                                         "READONLY",         "INUSE",       "TXNABORT",
                                         "EXECABORT",        "NOSNAPSHOT",  "ERR there are 32",
-                                        "ERR there are 16", "IOERR"};
+                                        "ERR there are 16", "IOERR",       "ERR RETRY"};
     for (size_t i = 0; i < sizeof words / sizeof *words; i++)
         if (bytes_begins(text, words[i])) return true;
     return false;
