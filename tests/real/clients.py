@@ -150,7 +150,7 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
     for n in c.nodes:
         n.extra = ["--redirect", "moved"]
     c.up()
-    until(20, "leaderships have gone home", c.at_rest)  # a SCAN of each master misses what moves from one to the next meanwhile
+    until(20, "leaderships have gone home", c.leads_evenly)  # a SCAN of each master misses what moves from one to the next meanwhile
     nodes = [ClusterNode("127.0.0.1", n.port) for n in c.nodes]
     r = RedisCluster(startup_nodes=nodes, socket_timeout=15)
     for i in range(300):

@@ -405,6 +405,12 @@ class Cluster:
         time.sleep(0.5)
         return before and before == self.leaders()
 
+    def leads_evenly(self):
+        """Until then leaderships move, with pauses of seconds."""
+        known = self.leaders()
+        shares = known and [view.count(n.id) for view in known for n in self.nodes]
+        return known and max(shares) - min(shares) <= 1 and self.at_rest()
+
     def expect_equal_digests(self, seconds=20):
         """All replicas of each group come to the same position, and wherever two are at one position their data is the same."""
         def agree():

@@ -159,7 +159,7 @@ def what_there_is_not_is_refused_and_the_page_says_which(env):
 @scenario()
 def cluster_clients_start_up(env):
     c = env.cluster(groups=8).up()
-    until(20, "leaderships have gone home", c.at_rest)
+    until(20, "leaderships have gone home", c.leads_evenly)
     for n in c.nodes:
         with n.conn(5) as conn:  # Lettuce, redis-rb, Jedis, go-redis: all that any of them sends
             for words in (("CLIENT", "SETINFO", "LIB-NAME", "test"), ("CLIENT", "SETINFO", "LIB-VER", "1.0"), ("CLIENT", "SETNAME", "me"), ("READONLY",), ("READWRITE",), ("ASKING",)):
