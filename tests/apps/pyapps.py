@@ -77,7 +77,8 @@ def main(name, jobs, pause):
         for n in range(jobs):
             given.append(give(n))
             time.sleep(pause)
-        assert [result(it) for it in given] == list(range(2, jobs + 2))
+        for n, it in enumerate(given):
+            assert result(it) == n + 2, f"job {n} has no result, or a wrong one"
         assert sorted(map(int, done.read().split())) == list(range(-1, jobs))
         print(f"{jobs} done, each once: {jobs / (time.monotonic() - began):.0f} a second")
 
