@@ -17,6 +17,7 @@ MIB = 1 << 20
 # ---- workers ----
 
 def worker_killed(c, jobs, state):
+    until(30, "leaderships are at rest", c.leads_evenly)  # an owner that gives way says no more of its attempts
     name, twin = met(c, jobs, state)
     killed = 0
 
