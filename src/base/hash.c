@@ -5,6 +5,9 @@
 
 #ifdef WITH_XXH_DISPATCH /* the library's, by the widest vectors that this processor has */
 uint64_t XXH3_64bits_withSeed_dispatch(const void *data, size_t size, uint64_t seed);
+XXH_errorcode XXH3_64bits_update_dispatch(XXH3_state_t *state, const void *data, size_t size);
+#else
+#define XXH3_64bits_update_dispatch XXH3_64bits_update
 #endif
 
 uint64_t hash64(struct bytes s, uint64_t seed)
@@ -21,6 +24,6 @@ uint64_t hash64_two(struct bytes s, struct bytes behind, uint64_t seed)
     XXH3_INITSTATE(&state);
     (void)XXH3_64bits_reset_withSeed(&state, seed);
     (void)XXH3_64bits_update(&state, s.data, s.size);
-    (void)XXH3_64bits_update(&state, behind.data, behind.size);
+    (void)XXH3_64bits_update_dispatch(&state, behind.data, behind.size);
     return XXH3_64bits_digest(&state);
 }

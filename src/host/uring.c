@@ -24,10 +24,11 @@
 #define URING_SQ 1024u
 #define URING_CQ                                                                                   \
     (8 * URING_SQ) /* more completions than this at once are kept by the kernel, at a cost */
-#define URING_BUFFERS      512u
-#define URING_BUFFER_BYTES 65536u
-#define URING_GROUP        0
-#define URING_SEND_MAX     (1u << 30) /* lengths on the ring have 32 bits */
+#define URING_BUFFERS       512u
+#define URING_BUFFERS_FIRST 8u
+#define URING_BUFFER_BYTES  65536u
+#define URING_GROUP         0
+#define URING_SEND_MAX      (1u << 30) /* lengths on the ring have 32 bits */
 
 enum uring_tag {
     TAG_NONE,
@@ -44,6 +45,8 @@ struct poller {
     struct io_uring ring;
     struct io_uring_buf_ring *buffers;
     uint8_t *memory;
+    unsigned lent; /* of the buffers, so many go round */
+    bool starved;  /* they were too few in this wait */
     bool multishot, enabled, wake_armed;
     bool stirred; /* this wait brought something the loop has to look at */
     size_t under_way;
@@ -111,6 +114,14 @@ static void uring_give_buffer(struct poller *p, unsigned id)
     io_uring_buf_ring_advance(p->buffers, 1);
 }
 
+/* The kernel takes them in turn, so the fewer go round, the likelier one is in the processor's
+ * cache; the others are not even in memory. */
+static void uring_lend(struct poller *p, unsigned count)
+{
+    while (p->lent < count && p->lent < URING_BUFFERS) uring_give_buffer(p, p->lent++);
+    p->starved = false;
+}
+
 static int uring_setup_buffers(struct poller *p)
 {
     void *ring, *memory;
@@ -125,7 +136,7 @@ static int uring_setup_buffers(struct poller *p)
     int error = io_uring_register_buf_ring(&p->ring, &reg, 0);
     if (error) return error;
     io_uring_buf_ring_init(p->buffers);
-    for (unsigned i = 0; i < URING_BUFFERS; i++) uring_give_buffer(p, i);
+    uring_lend(p, URING_BUFFERS_FIRST);
     return 0;
 }
 
@@ -316,6 +327,7 @@ static void uring_on_recv(struct host *h, struct conn *c, const struct io_uring_
         c->recv_armed = c->recv_stopping = false;
         c->ops--;
     }
+    p->starved |= n == -ENOBUFS;
     if (n == 0)
         conn_eof(c);
     else if (n < 0 && n != -ENOBUFS && n != -ECANCELED && n != -EINTR && n != -EAGAIN)
@@ -411,6 +423,7 @@ static void uring_reap(struct host *h)
         count++;
     }
     io_uring_cq_advance(&p->ring, count);
+    if (p->starved) uring_lend(p, 2 * p->lent);
 }
 
 /* ---- waiting ---- */

@@ -180,6 +180,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->remote);
     list_init(&n->wants);
     list_init(&n->learns);
+    list_init(&n->gathering);
     list_init(&n->askers);
     list_init(&n->door.visitors);
     list_init(&n->access.monitors);

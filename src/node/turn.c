@@ -116,6 +116,8 @@ static void release(struct node *n)
 /* What a group's turn wakes again waits for the next one. */
 static void groups_turn(struct node *n)
 {
+    for (struct list *l; !log_gathers(n->log, n->now) && (l = list_pop(&n->gathering));)
+        group_enlist(LIST_OF(l, struct group, gathering));
     struct group *g = n->awake, *next;
     n->awake = NULL;
     for (; g && !n->dead; g = next) {

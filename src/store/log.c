@@ -311,6 +311,7 @@ static void start_writes(struct log *l)
         struct log_block *b =
             list_empty(&l->sealed) ? l->fill : LIST_OF(l->sealed.next, struct log_block, link);
         if (!b || !b->count) return;
+        if (b == l->fill && log_gathers(l, io_now(l->io))) return;
         if (!b->segment->file && !log_take_spare(l, b->segment)) {
             start_notice(l, b);
             return;
@@ -595,6 +596,17 @@ uint64_t log_write_age(const struct log *l, uint64_t now)
     if (list_empty(&l->flying)) return 0;
     uint64_t started = LIST_OF(l->flying.next, struct log_block, link)->started;
     return now > started ? now - started : 0;
+}
+
+bool log_gathers(const struct log *l, uint64_t now)
+{
+    return l->flying_count && now >= l->hurry_until && log_write_age(l, now) < LOG_GATHER_NS &&
+           LIST_OF(l->flying.prev, struct log_block, link)->count >= LOG_GATHER_RECORDS;
+}
+
+void log_hurry(struct log *l, uint64_t until)
+{
+    l->hurry_until = until;
 }
 
 uint64_t log_last_completion(const struct log *l)

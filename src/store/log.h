@@ -1,11 +1,10 @@
-/* One log for all groups of a node: what paxos must not forget (docs/FORMAT.md has the bytes;
- * PROTOCOLS 1.6, 2.1 the reasons).
+/* One log for all groups of a node: what paxos must not forget (docs/FORMAT.md has the bytes).
  *
  * Segments of fixed size, preallocated and recycled, written through struct io with durable writes
  * only. Appends of a turn are gathered and leave as one block-aligned write (group commit without
  * timers: the next write takes all that queued while the last was under way; at most two in flight,
- * completed in order). Every append has a number, its lsn, rising by one; `synced` reports the
- * highest lsn below which all is on disk.
+ * completed in order; see log_gathers). Every append has a number, its lsn, rising by one; `synced`
+ * reports the highest lsn below which all is on disk.
  *
  * An in-memory index per group maps position -> place of its latest entry record, so entries can be
  * read back for peers that lag.
@@ -23,7 +22,7 @@ enum log_record_type {
     LOG_PROMISE = 1, /* promised */
     LOG_ENTRY,       /* entry, value, chosen */
     LOG_CHOSEN,      /* chosen */
-    LOG_BEAT,        /* nothing: proves that the device completes writes (PROTOCOLS 2.2) */
+    LOG_BEAT,        /* nothing: proves that the device completes writes */
     LOG_DROP,        /* group forgotten: records before it do not count */
 };
 
@@ -137,6 +136,12 @@ void log_read(struct log *l, struct log_read *r); /* r lives until done */
 /* ns since the oldest write in flight began (0: none), and when a write last completed (io_now). */
 uint64_t log_write_age(const struct log *l, uint64_t now);
 uint64_t log_last_completion(const struct log *l);
+/* A write of several records is under way, and not slow yet (no deadline says when it is). What is
+ * appended now waits for its end, unless it fills a block; so whoever can make one record of many
+ * may as well wait too. Behind a single record nothing waits: few ask then, and each for its
+ * answer. */
+bool log_gathers(const struct log *l, uint64_t now);
+void log_hurry(struct log *l, uint64_t until); /* it does not gather before then (io_now) */
 
 struct log_stats {
     uint64_t records, bytes, writes, segments, segment_bytes, recycled, write_ns_total,

@@ -18,9 +18,11 @@
 #include "base/map.h"
 #include "store/log_scan.h"
 
-#define LOG_FLYING_MAX  2u         /* writes in flight */
-#define LOG_BLOCK_BYTES (4u << 20) /* a block grows to this, unless one record is larger */
-#define LOG_BLOCK_KEEP  (1u << 20) /* a larger buffer is given back after its write */
+#define LOG_FLYING_MAX     2u         /* writes in flight */
+#define LOG_GATHER_NS      5000000u   /* log_gathers: a write is slow, */
+#define LOG_GATHER_RECORDS 2u         /* ... and of several records */
+#define LOG_BLOCK_BYTES    (4u << 20) /* a block grows to this, unless one record is larger */
+#define LOG_BLOCK_KEEP     (1u << 20) /* a larger buffer is given back after its write */
 #define LOG_IDLE_NS                                                                                \
     5000000u /* idle for so long: prove the last write (docs/FORMAT.md, the window) */
 #define LOG_RETRY_NS     1000000000u /* between attempts to make a segment on a full disk */
@@ -137,6 +139,7 @@ struct log {
     struct list sealed, flying, idle_blocks;
     uint32_t flying_count, idle_count;
     uint64_t last_completion;
+    uint64_t hurry_until;
 
     struct map groups; /* id -> struct log_group */
     struct log_group *group_cache;

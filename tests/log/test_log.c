@@ -71,11 +71,11 @@ TEST(what_a_turn_appends_leaves_as_one_write_and_at_most_two_are_in_flight)
     RIG(g);
     rig_settle(&g);
     uint64_t before = g.f.writes;
-    for (uint64_t i = 1; i <= 50; i++) rig_append_entry(&g, 1, i, 1, "value");
+    rig_append_entry(&g, 1, 1, 1, "value");
     assert_true(g.f.writes == before); /* nothing leaves before the end of the turn */
     log_turn(g.l);
     assert_true(g.f.writes == before + 1);
-    for (uint64_t i = 51; i <= 54; i++) {
+    for (uint64_t i = 2; i <= 5; i++) {
         rig_append_entry(&g, 1, i, 1, "value");
         log_turn(g.l);
     }
@@ -83,6 +83,29 @@ TEST(what_a_turn_appends_leaves_as_one_write_and_at_most_two_are_in_flight)
     fake_run_one(&g.f, 0);
     log_turn(g.l);
     assert_true(g.f.writes == before + 3); /* the three that queued meanwhile, together */
+    rig_settle(&g);
+    assert_true(log_synced(g.l) == log_appended(g.l));
+    rig_deinit(&g);
+}
+
+TEST(behind_a_write_of_many_records_the_next_gathers_until_that_ends_or_is_slow)
+{
+    RIG(g);
+    rig_settle(&g);
+    uint64_t before = g.f.writes, position = 0;
+    for (int turn = 0; turn < 3; turn++) {
+        for (int i = 0; i < 10; i++) rig_append_entry(&g, 1, ++position, 1, "value");
+        log_turn(g.l);
+    }
+    assert_true(g.f.writes == before + 1);
+    fake_run_one(&g.f, 0);
+    log_turn(g.l);
+    rig_append_entry(&g, 1, ++position, 1, "value");
+    log_turn(g.l);
+    assert_true(g.f.writes == before + 2);
+    g.f.now += 10000000;
+    log_turn(g.l);
+    assert_true(g.f.writes == before + 3);
     rig_settle(&g);
     assert_true(log_synced(g.l) == log_appended(g.l));
     rig_deinit(&g);

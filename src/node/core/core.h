@@ -48,8 +48,9 @@ struct node {
     uint64_t started_at;
     int64_t started_ms;
 
-    struct group **group; /* [id]; none is NULL below group_count */
-    struct group *awake;  /* those with something to do at the end of this turn */
+    struct group **group;  /* [id]; none is NULL below group_count */
+    struct group *awake;   /* those with something to do at the end of this turn */
+    struct list gathering; /* those whose batch waits for the end of the log's write */
     struct node_seen seen[NODE_NODES_MAX + 1]; /* [id], at the last look */
     uint32_t campaigning, campaigns_begun;     /* groups that do; since the last look */
     uint32_t state_round;                      /* of telling peers how far groups are */

@@ -54,6 +54,23 @@ static void frames_send(struct io_conn *c, struct bulk *b, struct buf *frames)
     if (frames->capacity > 2 * BULK_FROM) buf_deinit(frames);
 }
 
+static void out_send(struct peer *p)
+{
+    frames_send(p->out, &p->out_bulk, &p->out_frames);
+    p->unhurried = 0;
+}
+
+void peer_put_unhurried(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
+{
+    struct buf *out = peer_out(n, to);
+    if (!out) return;
+    struct peer *p = n->peers[to];
+    bool alone = p->unhurried == out->size;
+    if (!out->size) p->unhurried_at = node_tick(n, 0);
+    wire_put_paxos(out, group, m, value_bytes, true);
+    if (alone) p->unhurried = out->size;
+}
+
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
 {
     struct value *values[PAXOS_ENTRIES_MAX];
@@ -68,7 +85,7 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
         if (out) wire_put_paxos(out, group, m, value_bytes, true);
     } else if (peer_out_large(n, to)) {
         struct peer *p = n->peers[to];
-        frames_send(p->out, &p->out_bulk, out);
+        out_send(p);
         wire_put_paxos(&head, group, m, value_bytes, false);
         bulk_put(&p->out_bulk, wire_frame_order(buf_bytes(&head)), &head, values, m->entry_count);
     }
@@ -99,7 +116,7 @@ static void put_alone(struct peer *p, const struct wire_command *c, size_t size)
     struct bytes last = c->args.count ? c->args.v[c->args.count - 1] : (struct bytes){0};
     struct value *held = c->memory && last.size > BULK_FROM ? value_part(c->memory, last) : NULL;
     batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
-    frames_send(p->out, &p->out_bulk, &p->out_frames);
+    out_send(p);
     (void)buf_reserve(&frame, size - (held ? last.size : 0) + 1024); /* nearly always enough */
     size_t begun = wire_begin(&frame, WIRE_COMMAND);
     (held ? wire_put_command_head : wire_put_command)(&frame, c);
@@ -137,7 +154,8 @@ void peers_flush(struct node *n)
         batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
         if (p->out_ready) {
-            frames_send(p->out, &p->out_bulk, &p->out_frames);
+            if (p->out_frames.size > p->unhurried || (p->unhurried && node_due(n, p->unhurried_at)))
+                out_send(p);
             bulk_move(&p->out_bulk, p->out);
         }
         if (p->in) {

@@ -41,7 +41,9 @@ struct peer {
     size_t allowed;        /* bytes of large replies that are under way to here (room.c) */
     struct buf commands;   /* rows for `out` */
     struct buf replies;    /* rows for `in` */
-    struct buf out_frames, in_frames; /* of this turn; all leave at its end */
+    struct buf out_frames, in_frames; /* of this turn; all leave at its end, */
+    size_t unhurried;                 /* ... unless out_frames has only these bytes, */
+    uint64_t unhurried_at;            /* ... which wait until then */
     struct bulk out_bulk, in_bulk;    /* large frames, both ways */
 };
 
@@ -49,6 +51,9 @@ struct peer {
 void peer_send(struct node *n, uint16_t to, struct bytes frame);
 /* The entries' values are not copied if they are large. */
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m);
+/* The same for a small one that goes with whatever is said next, within a tick: by itself it would
+ * cost a send here and a wake-up there. */
+void peer_put_unhurried(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m);
 /* Some of what was sent to the group's replica there, and is large, has not left yet. */
 bool peer_sending(const struct node *n, uint16_t to, uint32_t group);
 /* As peer_out, for what may be large: NULL also where much waits already. */

@@ -72,8 +72,7 @@ static void copy_text(char *to, size_t size, struct bytes from)
     to[count] = 0;
 }
 
-/* The disk that a node had when this one first met it is the only one whose promises count
- * (PROTOCOLS 0.4). */
+/* The disk that a node had when this one first met it is the only one whose promises count. */
 static bool disk_is_known(const struct node *n, const struct peer *p, const struct wire_hello *h)
 {
     uint64_t known = disk_of(n, p->id);
@@ -522,6 +521,7 @@ static void out_down(struct peer *p)
     p->out_ready = p->out_waits = false;
     buf_clear(&p->commands);
     buf_clear(&p->out_frames);
+    p->unhurried = 0;
     bulk_reset(&p->out_bulk);
     p->backoff = p->backoff ? p->backoff * 2 : BACKOFF_FIRST;
     if (p->backoff > BACKOFF_MAX) p->backoff = BACKOFF_MAX;

@@ -17,6 +17,7 @@ struct group *group_at(struct node *n, uint32_t id)
         g->id = n->group_count;
         list_init(&g->waiting);
         list_init(&g->pins);
+        list_init(&g->gathering);
         g->look.ring = n->seat->look;
         group_busy(g);
         n->group[n->group_count++] = g;

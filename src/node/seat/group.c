@@ -82,6 +82,12 @@ static bool fits_frame(struct group *g, const struct paxos_message *m)
     return false;
 }
 
+/* Nobody waits for a follower to apply an entry, but for the map and for a snapshot's state. */
+static bool is_unhurried(const struct group *g, const struct paxos_message *m)
+{
+    return m->type == PAXOS_COMMIT && g->id != 0 && list_empty(&g->pins);
+}
+
 static void fx_send(struct group *g, const struct paxos_effect *fx)
 {
     uint16_t node = group_node_of(g, fx->message->to);
@@ -89,7 +95,8 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
     if (fx->after_lsn <= g->lsn_synced || MUTANT(MUTANT_SKIP_SYNC_WAIT)) {
-        peer_put_paxos(g->node, node, g->id, fx->message);
+        (is_unhurried(g, fx->message) ? peer_put_unhurried : peer_put_paxos)(g->node, node, g->id,
+                                                                             fx->message);
         return;
     }
     struct buf *frame = &g->node->scratch2;
@@ -430,8 +437,12 @@ void group_synced(struct group *g, uint64_t lsn)
 static void propose(struct group *g)
 {
     struct buf *batch = &g->shard->batch;
+    list_remove(&g->gathering);
     if (g->node->dead || !paxos_can_propose(g->px, (uint32_t)batch->size))
         return; /* the window is full: the batch goes on growing */
+    /* So it does while it could not be written: fewer entries, messages and wake-ups everywhere. */
+    if (batch->size <= BULK_FROM && log_gathers(g->node->log, g->node->now))
+        return list_push(&g->node->gathering, &g->gathering);
 
     struct value *v = batch->size > BULK_FROM ? value_take(batch) : value_new(buf_bytes(batch));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
@@ -461,7 +472,7 @@ static void reconfigure(struct group *g)
                                         .hash = hash64(value_bytes(v), 0)});
 }
 
-/* Reads of this turn are good if the lease still runs now, after they were made (PROTOCOLS 1.4);
+/* Reads of this turn are good if the lease still runs now, after they were made;
  * else a quorum is asked. */
 static void confirm_reads(struct group *g)
 {

@@ -144,6 +144,7 @@ struct group {
     uint8_t signalled;  /* enum cause: who waits for these is tried in this turn */
     bool awake;         /* in node->awake: group_turn has something to do */
     struct group *awake_next;
+    struct list gathering; /* in node->gathering */
     struct alarm look;
     bool busy;              /* something has happened to it since the last one */
     bool resting;           /* its machine waits for nothing but a change among the nodes */

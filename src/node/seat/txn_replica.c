@@ -5,6 +5,9 @@
 #include "node/seat/seat.h"
 #include "redis/txn.h"
 
+/* Where transactions over groups go on, each write of the log keeps their keys locked. */
+#define HURRY_FOR (50 * MS)
+
 static void prepared_put(void *ctx, struct bytes key, struct bytes value)
 {
     struct group *g = ctx;
@@ -19,6 +22,7 @@ void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes 
     struct group *g = ctx;
     struct txn_id id;
     (void)s;
+    if (g->node->log) log_hurry(g->node->log, g->node->now + HURRY_FOR); /* else it is replayed */
     if (!g->prepared_known || !txn_row_id(key, &id)) return;
     struct lock_owner *o = locks_find(&g->prepared, id);
     if (o) locks_drop(&g->prepared, o);
