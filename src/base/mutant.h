@@ -154,9 +154,11 @@ enum mutant {
     MUTANT_FIELD_DUE = 176,    /* a field that is to live on goes when it was to */
     MUTANT_FIELD_RISES = 177,  /* a field that was seen gone is there by a slower clock */
     /* clients that wait for keys (src/node/front/block.c) */
-    MUTANT_WORD_KEPT = 180,  /* who was told and takes nothing, or not all, tells nobody */
-    MUTANT_WORD_YOUNG = 181, /* with a new leader all begin to wait at the same time */
-    MUTANT_WORD_HASTY = 182, /* nil is said before all groups were heard */
+    MUTANT_WORD_KEPT = 180,     /* who was told and takes nothing, or not all, tells nobody */
+    MUTANT_WORD_YOUNG = 181,    /* with a new leader all begin to wait at the same time */
+    MUTANT_WORD_HASTY = 182,    /* nil is said before all groups were heard */
+    MUTANT_WORD_PREPARED = 183, /* who waits is woken when a transaction is prepared, not applied */
+    MUTANT_POP_FOR_DEAD = 184,  /* who has hung up waits on, and takes what comes */
     /* what is sent again (src/node/call) */
     MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
     /* versions (src/node/fleet) */
@@ -190,6 +192,11 @@ enum mutant {
     MUTANT_STALE_CUT = 218, /* they keep what they have though their node does not hear a leader */
     MUTANT_EXPIRED_LOCKED =
         219, /* a key is told to have expired that a transaction is about to keep */
+    /* what is large */
+    MUTANT_BULK_FIRST = 220,     /* small frames wait behind all of a large one */
+    MUTANT_ROOM_ENDLESS = 221,   /* a leader sends replies for which nobody has room */
+    MUTANT_AHEAD_KEPT = 222,     /* what was written ahead, and wiped, is given to its key */
+    MUTANT_BUDGET_IGNORED = 223, /* commands are taken beyond the memory budget */
 };
 
 #ifdef SYNOD_MUTANTS

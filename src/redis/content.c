@@ -1,6 +1,7 @@
 #include "redis/content.h"
 #include "base/assert.h"
 #include "base/hash.h"
+#include "base/mutant.h"
 #include "shard/keys.h"
 
 /* ---- pieces ---- */
@@ -278,7 +279,8 @@ void content_ahead_open(struct view *v, struct content_ahead *a)
     struct bytes none;
     ahead_row(a, &row);
     a->used = false;
-    if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND) v->ahead = a;
+    if (view_get(v, buf_bytes(&row), &none) == VIEW_FOUND || MUTANT(MUTANT_AHEAD_KEPT))
+        v->ahead = a;
     buf_deinit(&row);
 }
 

@@ -584,6 +584,7 @@ void txn_written(const struct locks *l, const struct command *c, const struct cm
     struct txn_record r;
     struct lock_owner *o = locks_find(l, id_of(a));
     bool done = c->fn == txn_decide || (c->fn == txn_finish && number_of(a->v[3]));
+    if (MUTANT(MUTANT_WORD_PREPARED)) done = c->fn == txn_prepare;
     if (c->fn == txn_apply && locks_items_sound(a->v[5])) locks_items(a->v[5], written_item, &w);
     if (done && o && o->state == LOCK_PREPARED && txn_record_get(o->record, &r))
         locks_items(r.items, written_item, &w);

@@ -4,7 +4,7 @@ test('job_wire', executable('test_job_wire', 'test_job_wire.c', include_director
   suite: 'unit')
 test('wire', executable('test_wire', 'test_wire.c', include_directories: test_inc, dependencies: [node_dep, cmocka]),
   suite: 'unit')
-test('node_bulk', executable('test_bulk', 'test_bulk.c', 'cluster.c', include_directories: test_inc,
+test('node_bulk', executable('test_bulk', 'test_bulk.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit')
 test('node_identity', executable('test_identity', 'test_identity.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, cmocka]), suite: 'unit')
@@ -59,6 +59,9 @@ endforeach
 
 test('node_wide', executable('test_wide', 'test_wide.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+
+test('node_pops', executable('pop_explorer', 'pop_explorer.c', 'cluster.c', planted, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'explorer', timeout: 600)
 
 test('node_track', executable('test_track', 'test_track.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)

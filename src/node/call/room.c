@@ -83,6 +83,7 @@ void room_call_off(struct request *r, bool all)
 size_t room_now(const struct request *r)
 {
     if (!r->origin) return REPLY_MAX; /* its client is here */
+    if (MUTANT(MUTANT_ROOM_ENDLESS)) return REPLY_MAX;
     if (!r->origin_conn || r->wanted || r->room == REPLY_MAX) return r->room;
     bool busy = io_conn_backlog(r->origin_conn) > IO_OUT_HIGH;
     return busy && r->room > ROOM_BUSY ? ROOM_BUSY : r->room;

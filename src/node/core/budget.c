@@ -23,7 +23,7 @@ void budget_take(struct node *n, size_t bytes)
 bool budget_left(struct node *n)
 {
     uint64_t budget = n->config.budget_bytes, enough = budget - budget / SPARE_PART;
-    if (!budget || !n->config.resident) return true;
+    if (!budget || !n->config.resident || MUTANT(MUTANT_BUDGET_IGNORED)) return true;
     if (n->now >= n->memory.at || n->memory.since > budget / LOOK_PART) {
         n->memory.seen = n->config.resident(n->config.ctx, enough);
         n->memory.since = 0;

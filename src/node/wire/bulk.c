@@ -1,6 +1,7 @@
 #include "node/wire/bulk.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 #include "node/wire/wire.h"
 
 struct load { /* one frame */
@@ -110,7 +111,7 @@ static void lane_move(struct bulk *b, struct lane *lane, struct buf *out)
 void bulk_move(struct bulk *b, struct io_conn *c)
 {
     if (list_empty(&b->lanes)) return;
-    while (!list_empty(&b->lanes) && io_conn_backlog(c) < BULK_AHEAD)
+    while (!list_empty(&b->lanes) && (io_conn_backlog(c) < BULK_AHEAD || MUTANT(MUTANT_BULK_FIRST)))
         lane_move(b, LIST_OF(b->lanes.next, struct lane, link), io_conn_out(c));
     if (!list_empty(&b->lanes)) io_conn_tell_drained(c);
 }
