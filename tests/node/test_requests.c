@@ -701,6 +701,67 @@ TEST(without_a_majority_a_command_is_refused_in_time_and_not_done_later)
     cluster_deinit(&c);
 }
 
+/* An error would end a job library's worker, or fail its job. */
+TEST(without_a_majority_scripts_and_transactions_lose_their_connection_and_are_not_done)
+{
+    static const char *const asked[][2] = {
+        {"EVAL \"return redis.call('incr', KEYS[1])\" 1 a", ""},
+        {"EVAL \"return redis.call('mset', KEYS[1], 1, KEYS[2], 1)\" 2 a b", ""},
+        {"MULTI\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED},
+        {"MULTI\r\nINCR a\r\nINCR b\r\nEXEC", "+OK\r\n" QUEUED QUEUED}};
+    struct cluster c;
+    struct client *k[4];
+    cluster_init(&c, 3, 4, 0);
+    cluster_kill(&c, 1), cluster_kill(&c, 2);
+    cluster_run(&c, 3000);
+    for (int i = 0; i < 4; i++) client_say(k[i] = client_open(&c, 0), "%s", asked[i][0]);
+    cluster_run(&c, 12000);
+    for (int i = 0; i < 4; i++) {
+        EXPECT_BYTES(buf_bytes(&k[i]->got), asked[i][1]);
+        assert_null(k[i]->conn);
+    }
+    cluster_start(&c, 1), cluster_start(&c, 2);
+    cluster_settle(&c);
+    client_says(client_open(&c, 0), "EXISTS a b", ":0\r\n");
+    cluster_deinit(&c);
+}
+
+static uint64_t process_bytes;
+static uint64_t resident(void *ctx, uint64_t enough)
+{
+    (void)ctx, (void)enough;
+    return process_bytes;
+}
+
+TEST(beyond_its_memory_budget_a_node_refuses_its_clients_and_those_of_others)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 1, 0);
+    uint32_t full = cluster_other(&c, 0);
+    cluster_kill(&c, full);
+    c.member[full].config.budget_bytes = 1u << 30;
+    c.member[full].config.resident = resident;
+    cluster_start(&c, full);
+    cluster_run(&c, 2000);
+    struct client *k[] = {client_open(&c, full), client_open(&c, (full + 1) % 3)};
+    client_say(k[0], "SYNOD GROUP TRANSFER 0 %u", node_id(c.member[full].node));
+    client_expect(k[0], "+OK\r\n");
+    cluster_run(&c, 2000);
+    assert_int_equal(cluster_leader(&c, 0), full);
+    process_bytes = 1u << 30;
+    cluster_run(&c, 20);
+    for (int i = 0; i < 2; i++) {
+        client_say(k[i], "INCR a");
+        assert_true(starts(client_reply(k[i], &reply), "-OOM"));
+    }
+    process_bytes = 0;
+    cluster_run(&c, 20);
+    client_says(k[1], "INCR a", ":1\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 /* ---- TRACE ---- */
 
 TEST(trace_tells_the_path_and_answers_the_command)
@@ -829,6 +890,7 @@ static char letter_of(struct client *k, const char *key)
         assert_int_equal(r.data + r.size - at, AHEAD_BYTES + 2);
         for (size_t i = 1; i < AHEAD_BYTES; i++) assert_int_equal(at[i], at[0]);
         letter = (char)at[0];
+        assert_true(letter); /* zeros are read where no piece is */
     }
     buf_deinit(&storage);
     return letter;

@@ -421,12 +421,11 @@ TEST(nobody_waits_for_ever_for_code)
     client_close(gone);
     cluster_kill(&c, 1), cluster_kill(&c, 2);
     cluster_run(&c, 2000);
+    struct client *other = client_open(&c, 0);
     client_say(k, "FCALL f 0");
-    client_expect(k, "-CLUSTERDOWN group 0, which keeps scripts and functions, has no leader; "
-                     "nothing was done\r\n");
-    client_say(k, "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0");
-    client_expect(k, "-CLUSTERDOWN group 0, which keeps scripts and functions, has no leader; "
-                     "nothing was done\r\n");
+    client_say(other, "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0");
+    cluster_run(&c, 6000);
+    assert_true(!k->conn && !k->got.size && !other->conn && !other->got.size);
     cluster_deinit(&c);
 }
 

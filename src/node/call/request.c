@@ -326,6 +326,12 @@ static void request_error(struct request *r, const char *text)
     request_done(r);
 }
 
+static void give_up(struct request *r, const char *text)
+{
+    r->given_up = true;
+    request_error(r, text);
+}
+
 /* Nothing new of its client is done before this is settled. */
 static void wait_again(struct request *r)
 {
@@ -365,6 +371,7 @@ void request_status(struct request *r, enum wire_status status)
                 status == WIRE_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
     r->unknown = status == WIRE_UNKNOWN;
     r->refused = !r->unknown;
+    r->given_up = true;
     request_done(r);
 }
 
@@ -962,8 +969,8 @@ static void request_expired(struct request *r)
         if (r->origin)
             request_status(r, WIRE_NOT_DONE);
         else
-            request_error(r, "CLUSTERDOWN no leader could be reached for the keys of this command "
-                             "within 10 s; nothing was changed");
+            give_up(r, "CLUSTERDOWN no leader could be reached for the keys of this command "
+                       "within 10 s; nothing was changed");
         break;
     case REQUEST_RUNNING:
         if (r->children) break; /* they have deadlines of their own */
@@ -1010,7 +1017,7 @@ void request_deadlines(struct alarm *node_deadlines)
         bool still = time_stands_still(r) && r->deadline < UINT64_MAX - passed;
         request_until(r, r->deadline + (still ? passed : 0));
         if (is_barred(r))
-            request_error(r, TEXT_LOCKED);
+            give_up(r, TEXT_LOCKED);
         else if (n->now > r->deadline)
             request_expired(r);
     }

@@ -30,14 +30,15 @@ struct request {
     uint32_t ticket; /* of who asks (redis/users.h) */
     uint8_t cause;   /* WAITING: for what (enum cause) */
     bool writes;
-    bool gone;    /* the asker is gone: drop the reply */
-    bool sent;    /* others of its client may have been done since: it was forwarded, or kept */
-    bool failed;  /* of a parent: the reply is settled */
-    bool refused; /* its reply says that nothing was done */
-    bool unknown; /* ... or that nobody knows */
-    bool doubt;   /* it has a token, and an earlier try of it may have been done */
-    bool mapped;  /* in node->requests_by_id */
-    bool rests;   /* in node->resting */
+    bool gone;     /* the asker is gone: drop the reply */
+    bool sent;     /* others of its client may have been done since: it was forwarded, or kept */
+    bool failed;   /* of a parent: the reply is settled */
+    bool refused;  /* its reply says that nothing was done */
+    bool unknown;  /* ... or that nobody knows; */
+    bool given_up; /* either of them, for want of a leader or of its locks */
+    bool doubt;    /* it has a token, and an earlier try of it may have been done */
+    bool mapped;   /* in node->requests_by_id */
+    bool rests;    /* in node->resting */
     uint64_t id;
     uint32_t group;
     const struct command *command;

@@ -164,11 +164,11 @@ static void on_answer(struct transaction *t, uint32_t i, struct outcome got)
 
 static void answered(void *ctx, struct outcome got);
 
-static void send_as(struct transaction *t, uint32_t i, uint64_t ask, const char *name,
+static void send_as(struct transaction *t, uint32_t i, uint64_t ask, bool locks, const char *name,
                     const struct bytes *arg, uint32_t count)
 {
     struct answer_for *a = mem_zalloc(sizeof *a);
-    *a = (struct answer_for){t, i, ask, strcmp(name, "synod|lock") == 0, 0, {0}, 0};
+    *a = (struct answer_for){t, i, ask, locks, 0, {0}, 0};
     struct bytes lo = buf_bytes(&t->part[i].lo);
     uint8_t db = !a->locks || !t->r ? 0 : walk_is_page(lo) ? walk_page_db(lo) : t->r->db;
     if (t->trace) a->step = txn_trace_asked(t, i, name);
@@ -181,7 +181,7 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t ask, const char 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,
                  uint32_t count)
 {
-    send_as(t, i, ++t->part[i].asks, name, arg, count);
+    send_as(t, i, ++t->part[i].asks, false, name, arg, count);
 }
 
 static void send_finish(struct transaction *t, uint32_t i, uint64_t ask, bool commit)
@@ -189,7 +189,8 @@ static void send_finish(struct transaction *t, uint32_t i, uint64_t ask, bool co
     struct buf id = {0}, number = {0};
     txn_put_id(&id, t->id);
     buf_u64(&number, commit);
-    send_as(t, i, ask, "synod|finish", (struct bytes[]){buf_bytes(&id), buf_bytes(&number)}, 2);
+    send_as(t, i, ask, false, "synod|finish", (struct bytes[]){buf_bytes(&id), buf_bytes(&number)},
+            2);
     buf_deinit(&id), buf_deinit(&number);
 }
 
@@ -254,10 +255,10 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
     struct bytes items = p->lo.size ? bytes_of(n.data + 24, n.size - 24) : next_items(p);
     /* What is watched is looked at once all is locked, for then it stays as it is. */
     if (p->asked_items < p->items.size) watches = (struct bytes){0};
-    send(t, i, "synod|lock",
-         (struct bytes[]){id, bytes_of(n.data, 8), bytes_of(n.data + 8, 8), buf_bytes(&p->lo),
-                          buf_bytes(&p->hi), bytes_of(n.data + 16, 8), watches, items},
-         8);
+    send_as(t, i, ++t->part[i].asks, true, "synod|lock",
+            (struct bytes[]){id, bytes_of(n.data, 8), bytes_of(n.data + 8, 8), buf_bytes(&p->lo),
+                             buf_bytes(&p->hi), bytes_of(n.data + 16, 8), watches, items},
+            8);
     buf_deinit(&number);
 }
 
@@ -385,6 +386,7 @@ static void aborted(struct transaction *t)
                           "leaders changed, for 10 s; nothing was changed, send it again");
     buf_u8(&text, 0);
     n->stats.txn_aborted++;
+    if (t->r && !t->view && !t->error.size) t->r->given_up = true;
     answer_error(t, (const char *)text.data);
     buf_deinit(&text);
 }

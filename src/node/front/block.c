@@ -396,6 +396,7 @@ static bool is_other(struct request *r)
 static bool is_put_off(struct request *r)
 {
     if (!outcome_passes(request_outcome(r))) return false;
+    r->given_up = false;
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
     return true;

@@ -36,8 +36,8 @@ static void request_finish(struct client *c, struct request *r, struct buf *out,
     request_free(r);
 }
 
-/* Nobody knows whether it was done. Job libraries take any error of a script, a transaction or a
- * pop for a failed job, or end of it; a closed connection, which says as little, they can bear. */
+/* It was given up. Job libraries take any error of a script, a transaction or a pop for a failed
+ * job, or end of it; a closed connection they can bear. */
 static bool hangs_up(struct client *c, const struct answer *a)
 {
     const struct command *cmd = a->command;
@@ -56,7 +56,7 @@ static bool answer_send(struct client *c)
     if (a->request) {
         if (a->request->state != REQUEST_DONE) return false;
         c->node->stats.unknown += a->request->unknown;
-        if (a->request->unknown && hangs_up(c, a)) return false;
+        if (a->request->given_up && hangs_up(c, a)) return false;
         usage_note(c, a, buf_bytes(&a->request->reply));
         request_finish(c, a->request, out, a->silent);
     } else {
@@ -65,7 +65,7 @@ static bool answer_send(struct client *c)
         /* Nobody waits for ever, not even where the log cannot be written and nobody else can. */
         if (state == HOLD_WAIT) state = a->hold.read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
         c->node->stats.unknown += state == HOLD_UNKNOWN;
-        if (state == HOLD_UNKNOWN && hangs_up(c, a)) return false;
+        if (state != HOLD_READY && hangs_up(c, a)) return false;
         usage_note(c, a, bytes_of(c->held.data + c->held_at, a->size));
         if (state == HOLD_READY)
             buf_append(out, c->held.data + c->held_at, a->size);
@@ -282,7 +282,7 @@ static void client_ended(void *ctx, struct io_conn *conn)
 {
     struct client *c = conn->user;
     node_begin(ctx);
-    if (c) (void)block_end(c, NULL);
+    if (c && !MUTANT(MUTANT_POP_FOR_DEAD)) (void)block_end(c, NULL);
 }
 
 static void client_closed(void *ctx, struct io_conn *conn, int error)

@@ -125,7 +125,7 @@ bool dispatch_command(struct client *c)
 
     c->last_command = NULL;
     if (!(exec && multi_ends_badly(c, &rest, &out)) && is_admitted(c, cmd, &a, &out))
-        how = is_held_back(c, inner, &rest) ? SCRIPT_STALL : script_resolve(c, inner, &rest, &out);
+        how = is_held_back(c, inner, &rest) ? SCRIPT_STALL : script_resolve(c, inner, &rest);
     if (how == SCRIPT_STALL) return false;
     c->node->stats.commands++;
     c->commands++;

@@ -18,7 +18,7 @@
 enum script_resolved {
     SCRIPT_GO,
     SCRIPT_STALL,   /* the client is stalled: the command stays unread, and comes again */
-    SCRIPT_ANSWERED /* an error */
+    SCRIPT_ANSWERED /* by an error, or by closing */
 };
 
 /* ---- acl.c ---- */
@@ -181,8 +181,8 @@ bool script_may_write(struct node *n, const struct command *cmd, const struct cm
 void script_init(struct node *n);
 void script_deinit(struct node *n);
 /* Puts a script's or a library's code into the command, if it names any. */
-enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a,
-                                    struct reply *out);
+enum script_resolved script_resolve(struct client *c, const struct command *cmd,
+                                    struct cmd_args *a);
 /* Its command does not come again: what was fetched for it is for no other. */
 void script_settled(struct client *c);
 void script_client_gone(struct client *c);

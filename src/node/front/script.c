@@ -15,9 +15,6 @@
 #define FRESH      (1000 * MS)
 #define ASK_WITHIN (5000 * MS)
 
-#define ERR_UNREAD                                                                                 \
-    "CLUSTERDOWN group 0, which keeps scripts and functions, has no leader; nothing was done"
-
 struct script_name {
     struct bytes function, code;
     uint8_t flags;
@@ -253,8 +250,7 @@ bool script_may_write(struct node *n, const struct command *cmd, const struct cm
     return !(head.flags & SCRIPT_NO_WRITES);
 }
 
-enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a,
-                                    struct reply *out)
+enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
 {
     struct node *n = c->node;
     enum script_resolved resolved = SCRIPT_GO;
@@ -268,7 +264,8 @@ enum script_resolved script_resolve(struct client *c, const struct command *cmd,
     case CMD_IS_SCRIPT_FLUSH: script_engine_forget(n->scripts.engine); break;
     default: return SCRIPT_GO;
     }
-    if (resolved == SCRIPT_ANSWERED) reply_error(out, ERR_UNREAD);
+    if (resolved == SCRIPT_ANSWERED)
+        c->closing = true; /* group 0 is down: see client.c, hangs_up */
     if (resolved != SCRIPT_STALL) script_settled(c);
     return resolved;
 }

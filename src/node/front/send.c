@@ -195,7 +195,7 @@ void dispatch_again(struct request *r)
     struct node *n = r->node;
     const struct group *g = route_keys(n, r->command, &r->args, &r->slot);
     client_begins_again(r->client, r);
-    r->sent = r->begun = r->refused = r->doubt = r->barred = r->lengthy = false;
+    r->sent = r->begun = r->refused = r->given_up = r->doubt = r->barred = r->lengthy = false;
     r->misses = 0;
     r->hold = HOLD_NONE;
     request_until(r, n->now + REQUEST_DEADLINE);
