@@ -1,5 +1,5 @@
 /* Agreement: every replica, in every life, applies the same entries in the same order with the same
- * effects, an entry is valid exactly if it stands on the last valid one (PROTOCOLS 0.1), and a
+ * effects, an entry is valid exactly if it stands on the last valid one, and a
  * configuration exactly if it follows the one in force. Where a replica's state comes from
  * somewhere else (its store, a snapshot, a split), it is the state that the others had there. */
 #include "sim/members.h"

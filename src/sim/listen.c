@@ -13,6 +13,7 @@ struct hearer {
     uint32_t life;
     enum step step;
     int64_t value;
+    int64_t newest; /* message that it heard on this connection */
     uint64_t stale_since;
     uint32_t pings; /* since then */
     bool wants;
@@ -22,6 +23,8 @@ struct listeners {
     struct callers callers;
     struct hearer hearer[CALLERS_MAX];
     struct buf message;
+    uint32_t life; /* of the speaker's connection, */
+    size_t first;  /* and its first message */
     int64_t value; /* as last acknowledged */
     bool quiet;
 };
@@ -38,6 +41,7 @@ static bool speak(struct listeners *l, struct caller *c)
     char number[24];
     for (uint32_t i = 1; i < l->callers.count; i++)
         if (is_stale(l, i)) return false;
+    if (l->life != c->lives) l->life = c->lives, l->first = l->message.size;
     snprintf(number, sizeof number, "%zu", l->message.size);
     buf_u8(&l->message, 0);
     caller_begin(c, "to count and publish");
@@ -59,7 +63,7 @@ static bool ask(void *ctx, struct caller *c)
     if (l->quiet) return false;
     if (c->id == SPEAKER) return speak(l, c);
     if (h->life != c->lives) { /* a late message may reach it at another node */
-        h->life = c->lives, h->step = STEP_HELLO;
+        h->life = c->lives, h->step = STEP_HELLO, h->newest = 0;
         for (size_t i = 0; i < l->message.size; i++) l->message.data[i] &= (uint8_t) ~(1 << c->id);
     }
     caller_begin(c, words[h->step][0]);
@@ -91,6 +95,10 @@ static bool pushed(void *ctx, struct caller *c, struct bytes whole)
     if (!bytes_to_i64(reply_read(item[2]).text, &number) || (size_t)number >= l->message.size)
         return false;
     mark(l, (size_t)number, (uint8_t)(1 << c->id));
+    if (number < h->newest && (size_t)number >= l->first)
+        sim_fail(l->callers.s, SIM_ATOMICITY, "message %lld was heard behind %lld",
+                 (long long)number, (long long)h->newest);
+    if (number > h->newest) h->newest = number;
     h->wants = false;
     SIM_COUNT(l->callers.s, messages);
     return true;

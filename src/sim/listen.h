@@ -1,6 +1,6 @@
 /* One caller counts a key up and publishes, in one transaction; the others subscribe, and cache the
- * key. A message comes once at most, and never of what was refused; no cache stays stale; and when
- * the faults are over everybody hears again. */
+ * key. A message comes once at most, in the order of its connection, and never of what was refused;
+ * no cache stays stale; and when the faults are over everybody hears again. */
 #ifndef SYNOD_SIM_LISTEN_H
 #define SYNOD_SIM_LISTEN_H
 

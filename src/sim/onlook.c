@@ -6,9 +6,21 @@
 
 #define KEYS 3
 
-enum ask { ASK_WRITE, ASK_DELETE, ASK_KEYS, ASK_SLOT, ASK_READ, ASK_ALL };
-static const char *const ask_names[] = {"MSET",          "DEL",           "KEYS",
-                                        "GETKEYSINSLOT", "GET, READONLY", "KEYS in MULTI"};
+enum ask {
+    ASK_WRITE,
+    ASK_DELETE,
+    ASK_KEYS,
+    ASK_SLOT,
+    ASK_READ,
+    ASK_ALL,
+    ASK_SCAN,
+    ASK_COUNT,
+    ASK_SIZE,
+    ASK_RANDOM
+};
+static const char *const ask_names[] = {"MSET",          "DEL",           "KEYS", "GETKEYSINSLOT",
+                                        "GET, READONLY", "KEYS in MULTI", "SCAN", "COUNTKEYSINSLOT",
+                                        "DBSIZE",        "RANDOMKEY"};
 
 struct acked {
     uint64_t at;
@@ -80,10 +92,19 @@ static void put_family(struct caller *c, const char *name, const struct family *
     caller_put_end(c);
 }
 
-static void put_slot(struct caller *c, const char *key)
+static void put_scan(struct caller *c, const char *pattern)
+{
+    const char *const words[] = {"SCAN", "0", "MATCH", pattern, "COUNT", "100000"};
+    caller_put_head(c, 6);
+    for (int i = 0; i < 6; i++) caller_put_word(c, words[i]);
+    caller_put_end(c);
+}
+
+static void put_slot(struct caller *c, const char *key, bool counts)
 {
     char slot[8];
     snprintf(slot, sizeof slot, "%u", slot_of(bytes_str(key)));
+    if (counts) return caller_put(c, "CLUSTER", "COUNTKEYSINSLOT", slot);
     caller_put_head(c, 4);
     caller_put_word(c, "CLUSTER");
     caller_put_word(c, "GETKEYSINSLOT");
@@ -111,6 +132,7 @@ static enum ask draw_ask(struct onlookers *o, const struct onlooker *l)
     if (dice < 25) return ASK_WRITE;
     if (dice < 30 && l->family.value) return ASK_DELETE;
     if (dice >= 98) return ASK_ALL;
+    if (dice >= 90) return (enum ask)(ASK_SCAN + dice % 4);
     return dice < 45 ? ASK_KEYS : dice < 50 ? ASK_SLOT : ASK_READ;
 }
 
@@ -125,6 +147,7 @@ static bool onlooker_ask(void *ctx, struct caller *c)
     l->what = draw_ask(o, l);
     l->key = (uint32_t)draw(o, 0, KEYS - 1);
     l->asked_at = world_now(o->callers.s->w);
+    snprintf(pattern, sizeof pattern, "seen%u:*", l->family.number);
     caller_begin(c, ask_names[l->what]);
     switch (l->what) {
     case ASK_WRITE: put_family(c, "MSET", &l->family, l->family.value + 1); break;
@@ -132,15 +155,16 @@ static bool onlooker_ask(void *ctx, struct caller *c)
         put_family(c, "DEL", &l->family, 0);
         l->family.going = true;
         break;
-    case ASK_KEYS:
-        snprintf(pattern, sizeof pattern, "seen%u:*", l->family.number);
-        caller_put(c, "KEYS", pattern, NULL);
-        break;
+    case ASK_KEYS: caller_put(c, "KEYS", pattern, NULL); break;
+    case ASK_SCAN: put_scan(c, pattern); break;
+    case ASK_SIZE:
+    case ASK_RANDOM: caller_put(c, ask_names[l->what], NULL, NULL); break;
     case ASK_ALL:
         caller_put(c, "MULTI", NULL, NULL), caller_put(c, "KEYS", "seen*", NULL),
             caller_put(c, "EXEC", NULL, NULL);
         break;
-    case ASK_SLOT: put_slot(c, l->family.key[l->key]); break;
+    case ASK_COUNT:
+    case ASK_SLOT: put_slot(c, l->family.key[l->key], l->what == ASK_COUNT); break;
     case ASK_READ: put_read(o, c, l);
     }
     return true;
@@ -163,8 +187,25 @@ static void judge_keys(struct onlookers *o, struct caller *c, struct bytes whole
     for (uint32_t k = 0; k < KEYS; k++) found += names(whole, l->family.key[k]);
     if (found == keys) return;
     sim_fail(o->callers.s, SIM_LINEAR,
-             "onlooker %u, node %u: KEYS of its %u keys, which are%s there, gave %lld", c->id,
-             c->node + 1, KEYS, keys ? "" : " not", (long long)found);
+             "onlooker %u, node %u: %s of its %u keys, which are%s there, gave %lld", c->id,
+             c->node + 1, ask_names[l->what], KEYS, keys ? "" : " not", (long long)found);
+}
+
+/* A page that is the only one has them all. */
+static void judge_scan(struct onlookers *o, struct caller *c, struct bytes whole)
+{
+    struct bytes item[2];
+    if (!reply_items(whole, item, 2)) return caller_strange(c, whole);
+    if (bytes_equal(reply_read(item[0]).text, BYTES("0"))) judge_keys(o, c, item[1]);
+}
+
+/* Others have keys too: it finds `least` if its own are there. */
+static void judge_count(struct onlookers *o, struct caller *c, int64_t found, int64_t least)
+{
+    const struct onlooker *l = &o->onlooker[c->id];
+    if (l->family.value && found < least)
+        sim_fail(o->callers.s, SIM_LINEAR, "onlooker %u, node %u: %s missed keys that are there",
+                 c->id, c->node + 1, ask_names[l->what]);
 }
 
 /* It is one moment, so all families are whole. */
@@ -258,6 +299,10 @@ static void onlooker_ended(void *ctx, struct caller *c, enum caller_outcome how,
         judge_keys(o, c, whole);
         if (l->family.deleted) family_begin(o, &l->family);
         break;
+    case ASK_SCAN: judge_scan(o, c, whole); break;
+    case ASK_COUNT: judge_count(o, c, reply_read(whole).number, 1); break;
+    case ASK_SIZE: judge_count(o, c, reply_read(whole).number, KEYS); break;
+    case ASK_RANDOM: judge_count(o, c, reply_read(whole).kind != REPLY_NIL, 1); break;
     case ASK_ALL: judge_all(o, c, whole); break;
     case ASK_SLOT: judge_slot(o, c, whole); break;
     case ASK_READ: judge_read(o, c, whole);

@@ -1,8 +1,8 @@
 /* Onlookers: callers who look whether what was acknowledged is seen by every command. Each has a
  * family of keys in all groups, which it alone writes, always together and with rising values, and
- * looks at it with KEYS and CLUSTER GETKEYSINSLOT; and each reads all families on a READONLY
- * connection, where no value may be older than MAXLAG, than one that it saw before, or than its own
- * last write. A failure is SIM_LINEAR. A third of the seeds have them. */
+ * looks at it with every command that walks or counts keys; and each reads all families on a
+ * READONLY connection, where no value may be older than MAXLAG, than one that it saw before, or
+ * than its own last write. A failure is SIM_LINEAR. A third of the seeds have them. */
 #ifndef SYNOD_SIM_ONLOOK_H
 #define SYNOD_SIM_ONLOOK_H
 

@@ -61,6 +61,13 @@ static bool take(struct queues *q, struct caller *c)
     if (q->empty) return false;
     q->sure[c->id] = q->quiet && !q->gives;
     caller_begin(c, "for a job");
+    if (!q->quiet && draw(q, 0, 4) == 0) { /* mostly a transaction over groups */
+        const char *const words[] = {"BLMOVE", q->key[keys - 1], "taken", "RIGHT", "LEFT", timeout};
+        caller_put_head(c, 6);
+        for (int i = 0; i < 6; i++) caller_put_word(c, words[i]);
+        caller_put_end(c);
+        return true;
+    }
     caller_put_head(c, keys + (many ? 4 : 2));
     caller_put_word(c, many ? "BLMPOP" : draw(q, 0, 1) ? "BLPOP" : "BRPOP");
     if (many)
@@ -78,10 +85,11 @@ static bool queues_ask(void *ctx, struct caller *c)
 
 /* ---- answers ---- */
 
-/* [key, job] or [key, [job]] */
+/* job, [key, job] or [key, [job]] */
 static bool read_job(struct bytes whole, int64_t *job)
 {
     struct bytes item[2], one;
+    if (reply_read(whole).kind == REPLY_TEXT) return bytes_to_i64(reply_read(whole).text, job);
     if (!reply_items(whole, item, 2)) return false;
     if (reply_read(item[1]).kind == REPLY_MANY) {
         if (!reply_items(item[1], &one, 1)) return false;

@@ -1,7 +1,7 @@
 /* A few queues over all groups: one caller gives numbered jobs, with tokens, and the others wait
- * for them (BLPOP, BRPOP, BLMPOP). Nobody may get a job that another one got, nor be told that a
- * leader changed; and a job is lost only where a connection ended while its taker was waiting for
- * an answer. Else it is SIM_ATOMICITY. A third of the seeds have them. */
+ * for them (BLPOP, BRPOP, BLMPOP, BLMOVE). Nobody may get a job that another one got, nor be told
+ * that a leader changed; and a job is lost only where a connection ended while its taker was
+ * waiting for an answer. Else it is SIM_ATOMICITY. A third of the seeds have them. */
 #ifndef SYNOD_SIM_QUEUE_H
 #define SYNOD_SIM_QUEUE_H
 
