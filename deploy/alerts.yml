@@ -12,6 +12,11 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "Some keys are not served: their group lacks a majority."}
+      - alert: SynodReplicaDamaged
+        expr: synod_replicas_to_rebuild > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "A replica at {{ $labels.instance }} is damaged, and not rebuilt yet; its log says why."}
       - alert: SynodDiskFull
         expr: synod_disk_full == 1
         for: 1m

@@ -12,7 +12,7 @@ import time
 import redis
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Conn, encode, expect, free_ports, main, refused, run, scenario, until
+from harness import Conn, Load, encode, expect, free_ports, main, refused, run, scenario, until
 from programs import npm_folder, tool
 
 KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
@@ -147,12 +147,46 @@ def certificates_are_changed_while_it_serves(env):
     expect(k.do("PING") == b"PONG" and "ends in" not in run(status).stdout)
 
 
-def tap(door, port, heard):
+@scenario(limit=120, backends=("epoll",))
+def nodes_get_another_authority_while_they_serve_and_who_keeps_the_old_one_stays_out(env):
+    old, new, c = Authority(env), Authority(env, "new"), env.cluster()
+    was, will = old.words()[1::2], new.words()[1::2]
+
+    def give(n, own, *trusted):
+        for name, files in (("crt", own[:1]), ("key", own[1:2]), ("ca", [t[2] for t in trusted])):
+            pathlib.Path(f"{n.dir}.{name}").write_bytes(b"".join(pathlib.Path(f).read_bytes() for f in files))
+        if n.alive():
+            n.signal(signal.SIGHUP)
+
+    for n in c.nodes:
+        give(n, was, was)
+        n.extra = ["--tls-cert-file", f"{n.dir}.crt", "--tls-key-file", f"{n.dir}.key", "--tls-ca-cert-file", f"{n.dir}.ca", "--tls-cluster", "yes"]
+    with Load(c.up().nodes, threads=2, pause=0.01) as load:
+        for step in ((was, was, will), (will, was, will), (will, will)):
+            for n in c.nodes:
+                give(n, *step)
+            load.grows()
+    load.check(c.nodes[0])
+    expect(not load.replies, load.replies)
+    last = c.nodes[2]
+    last.kill()
+    give(last, was, was, will)
+    last.start()
+    until(20, "its peers turn it away", lambda: any("issuer" in n.said() for n in c.others(last)))
+    expect(c.ask("SET", "k", "v") == b"OK" and b"cluster_nodes_silent:2" in last.do("INFO", "cluster"))
+    give(last, will, will)
+    expect(c.wait_ready().ask("GET", "k", node=last) == b"v")
+
+
+def tap(door, port, heard, spoils=0):
+    """spoils: a bit is flipped each time that so many more bytes have passed."""
     def pour(source, sink):
         try:
             while data := source.recv(1 << 16):
                 heard.extend(data)
-                sink.sendall(data)
+                flips = spoils and len(heard) % spoils < len(data)
+                sink.sendall(data[:-1] + bytes([data[-1] ^ 1]) if flips else data)
+            sink.shutdown(socket.SHUT_RDWR)
         except OSError:
             pass  # the cluster has ended
     while True:
@@ -173,6 +207,20 @@ def somebody_between_nodes_reads_nothing(env):
         until(30, "its replica has it", lambda heard=heard: len(heard) > 63000)
         expect((b"planted" in heard) == (not words))
         c.down()
+
+
+@scenario(limit=120, backends=("epoll",))
+def what_somebody_between_nodes_changes_is_not_taken(env):
+    c, heard = env.cluster(nodes=1, groups=1, spares=1), bytearray()
+    c.guard = [*Authority(env).words(), "--tls-cluster", "yes"]
+    other = c.up().newcomer()
+    threading.Thread(target=tap, args=(socket.create_server(("127.0.0.2", other.port + 10000)), other.port + 10000, heard, 100000), daemon=True).start()
+    c.joined(other.start("--announce", f"127.0.0.2:{other.port}"))
+    c.settled({}, replicas=2)
+    for i in range(40):
+        expect(c.ask("SET", i, "planted" * 1000) == b"OK")
+    c.expect_equal_digests()
+    expect(len(heard) > 200000 and "bad record mac" in c.nodes[0].said() + other.said(), len(heard), other.said())
 
 
 @scenario(limit=120, backends=("epoll",))
@@ -200,9 +248,10 @@ def a_secure_cluster_is_one_command_away_and_takes_rediss_addresses(env):
                     ["node", "-e", f"new (require('ioredis-5'))('{url}').incr('n').then(() => process.exit())"],
                     ["node", "-e", f"require('redis-5').createClient({{url: '{url}'}}).connect().then(c => c.incr('n')).then(() => process.exit())"],
                     ["ruby", "-rredis", "-e", f"Redis.new(url: '{url}').incr('n')"],
+                    ["php", "-r", f"require 'Predis/Autoloader.php'; Predis\\Autoloader::register(); (new Predis\\Client('{url}'))->incr('n');"],
                     [env.synod, "export", home / "all.rdb", "--at", f"127.0.0.1:{port}"]):
         run(command, cwd=where, env=own, check=True)
-    expect(redis.RedisCluster.from_url(url, ssl_ca_certs=ca).incr("n") == 5)
+    expect(redis.RedisCluster.from_url(url, ssl_ca_certs=ca).incr("n") == 6)
     expect("NOAUTH" in run(["redis-cli", "--tls", "--cacert", ca, "-p", str(port), "get", "n"]).stdout)
     web = Conn(("127.0.0.1", port + 1000), tls=ssl.create_default_context(cafile=ca))
     web.raw(b"GET /metrics HTTP/1.1\r\n\r\n")

@@ -5,13 +5,13 @@ import json
 import pathlib
 import random
 import re
-import shutil
 import sys
 import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Conn, expect, main, refused, run, scenario, until
+from programs import tool
 
 DEPLOY = pathlib.Path(__file__).parent / "../../deploy"
 MAKERS = {"string": "SET K V", "hash": "HSET K 1 V", "list": "RPUSH K V 1", "set": "SADD K V 1", "sorted-set": "ZADD K 1 V", "geo": "GEOADD K 1 1 V 1 1 1",
@@ -165,9 +165,13 @@ def metrics_are_for_who_may_ask_info_and_have_all_that_is_deployed(env):
     admin = entered(n, "admin", "sesame1")
     admin.pipeline([("GET", i if i % 4 else "busy") for i in range(40000)])
     expect(admin.do("SYNOD", "HOT")[0][:2] == [b"busy", 0] and values['synod_stage_duration_seconds_count{stage="peers"}'] > 0)
-    if shutil.which("promtool"):
-        run(["promtool", "check", "metrics"], input=text, check=True)
-        run(["promtool", "check", "rules", DEPLOY / "alerts.yml"], check=True)
+
+
+@scenario(backends=("epoll",))
+def prometheus_finds_no_fault_in_metrics_and_rules(env):
+    run([tool("promtool"), "check", "rules", DEPLOY / "alerts.yml"], check=True)
+    n, _, _ = guarded(env)
+    run(["promtool", "check", "metrics"], input=get(n, "metrics", b"admin:sesame1")[1], check=True)
 
 
 @scenario(backends=("epoll",))

@@ -185,12 +185,14 @@ static long long staleness_ms(struct group *g)
 
 static void info_replication(struct node *n, struct buf *out)
 {
-    uint32_t leads = 0, here = 0, followers = 0;
+    uint32_t leads = 0, here = 0, followers = 0, doubted = 0, lone = 0;
     uint64_t follower_bits = 0, offset = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         here += g->px != NULL;
         leads += g->leading;
+        doubted += g->doubt != GROUP_SURE;
+        lone += g->doubt && g->lone;
         offset += g->leading ? paxos_chosen(g->px) : 0;
         for (int m = 0; m < g->config.count && g->leading; m++)
             if (ring_node_heard(n, g->config.member[m].node))
@@ -203,6 +205,7 @@ static void info_replication(struct node *n, struct buf *out)
                "llu\r\ngroups_here:%u\r\n"
                "groups_led:%u\r\nreplicas_wanted:%u\r\n",
                followers, n->run_id, (unsigned long long)offset, here, leads, n->ring.replicas);
+    buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", doubted, lone);
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (g->px && g->shard)

@@ -47,6 +47,7 @@ static const struct metric {
     {"transactions_over_groups", "synod_transactions_total"},
     {"transactions_aborted", "synod_transactions_aborted_total"},
     {"groups_here", "synod_replicas"},
+    {"replicas_to_rebuild", "synod_replicas_to_rebuild"},
     {"groups_led", "synod_groups_led"},
     {"used_cpu_sys", "redis_cpu_sys_seconds_total"},
     {"used_cpu_user", "redis_cpu_user_seconds_total"},
