@@ -304,7 +304,7 @@ static inline void io_file_read(struct io *io, struct io_file *f, struct io_read
 }
 /* Blocking forms for start-up and for io_work functions: bytes read or -errno; 0 or -errno once
  * durable. Any thread, any alignment. The first read of a file after opening sees only durable
- * bytes (the backend fsyncs on open: PROTOCOLS 1.6). */
+ * bytes (the backend fsyncs on open). */
 static inline int64_t io_file_read_now(struct io *io, struct io_file *f, void *data, size_t size,
                                        uint64_t offset)
 {

@@ -4,7 +4,7 @@
  * system refuses O_DIRECT (tmpfs), O_DSYNC alone. A file is made under a name that begins with
  * ".new-" and renamed when all its zeros are on disk, so that a crash leaves either no file or a
  * whole one. Opening an old file syncs it before anything is read from it: what a crashed process
- * left in the page cache may be read only once it cannot vanish any more (PROTOCOLS.md 1.6). */
+ * left in the page cache may be read only once it cannot vanish any more. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "host/internal.h"

@@ -1,5 +1,5 @@
 /* Which task runs where: data first, then the freest node; and a second attempt for a task that
- * lags (PROTOCOLS.md 5). */
+ * lags. */
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "job/job_internal.h"

@@ -22,7 +22,7 @@
  * job ended is written. J6  An ending on record stays: who read the record before it was written
  * has no base to write on.
  *
- * The idea of a recorded winner is Hadoop's and Spark's commit coordination (PROTOCOLS.md 5). */
+ * The idea of a recorded winner is Hadoop's and Spark's commit coordination. */
 #ifndef SYNOD_JOB_JOB_STATE_H
 #define SYNOD_JOB_JOB_STATE_H
 

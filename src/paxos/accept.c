@@ -2,7 +2,7 @@
  * entry chosen.
  *
  * Accepts are pipelined up to a window and sent while the leader's own log write is still under
- * way, which counts as one acceptor among the others once it is on disk (PROTOCOLS 1.2). Since a
+ * way, which counts as one acceptor among the others once it is on disk. Since a
  * follower accepts the entries of one ballot without gaps, one number says all it has, and "chosen"
  * is the quorum-th highest of these numbers. */
 #include "paxos/internal.h"
@@ -333,7 +333,7 @@ void leader_on_accepted(struct turn *t, const struct paxos_message *m)
 /* ---- the follower ---- */
 
 /* Emits what `chosen`, said by the leader of `follow`, covers of what was accepted at that very
- * ballot (P6; PROTOCOLS 0.3: a value of another ballot at the same position may be another value).
+ * ballot (P6: a value of another ballot at the same position may be another value).
  */
 void follower_commit(struct turn *t, uint64_t chosen)
 {

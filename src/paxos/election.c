@@ -3,7 +3,7 @@
  * Phase 1 runs once per leadership, over all positions above the candidate's chosen watermark
  * (Lamport, "Paxos Made Simple", section 3: one Prepare for infinitely many instances). A campaign
  * begins only if the leader's node is silent, and first asks without changing anything
- * (PROTOCOLS 1.3: pre-vote and quorum check are both needed under partial connectivity). */
+ * (pre-vote and quorum check are both needed under partial connectivity). */
 #include "paxos/internal.h"
 
 #include <string.h>
@@ -451,7 +451,7 @@ void election_on_prepare(struct turn *t, const struct paxos_message *m)
 
 /* ---- leaving ---- */
 
-/* Transfer (PROTOCOLS 1.3): drain, then hand over the lease and the word to campaign, in this
+/* Transfer: drain, then hand over the lease and the word to campaign, in this
  * order. */
 void election_on_transfer(struct turn *t, uint16_t to)
 {

@@ -81,7 +81,7 @@ struct lease_answer lease_on_heartbeat(struct lease_table *t, uint16_t peer,
     struct lease_peer *p = &t->peer[peer];
 
     /* A left-over of an incarnation that has ended earns no grant; support for an old incarnation
-     * ends when it runs out, never earlier (PROTOCOLS 2.2), so granted_until only rises. */
+     * ends when it runs out, never earlier, so granted_until only rises. */
     if (hb->incarnation < p->incarnation) return (struct lease_answer){0};
     p->incarnation = hb->incarnation;
     p->heard_at = now;

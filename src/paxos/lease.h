@@ -1,4 +1,4 @@
-/* Liveness and leases between nodes, one heartbeat a node pair for all groups (PROTOCOLS 1.4, 2.2).
+/* Liveness and leases between nodes, one heartbeat a node pair for all groups.
  * Pure.
  *
  * Receiver's side: on a heartbeat from node X a node grants X, for `duration` of its own clock from

@@ -57,7 +57,7 @@ enum paxos_kind {
                      struct paxos_config, its `base` the identity of the configuration it follows */
 };
 
-/* One log entry. The effect chain (PROTOCOLS 0.1, 1.1): a DATA entry is valid, and applied, exactly
+/* One log entry. The effect chain: a DATA entry is valid, and applied, exactly
  * if `base` is the identity of the last valid entry below it; else every replica skips it. A CONFIG
  * entry is valid exactly if its `base` is the identity of the configuration in force at its
  * position (P13), and leaves the chain of DATA alone. `born` and `base` survive re-proposal,
@@ -360,7 +360,7 @@ paxos_ballot paxos_promised(const struct paxos *px);
 uint64_t paxos_chosen(const struct paxos *px);
 struct paxos_id paxos_last_valid(const struct paxos *px); /* at paxos_chosen */
 /* Until when (lease clock) this leader may answer reads alone; 0: not, as while a CONFIG entry is
- * unchosen. Compare with a clock read AFTER the read (PROTOCOLS 1.4). */
+ * unchosen. Compare with a clock read AFTER the read. */
 uint64_t paxos_lease_end(const struct paxos *px);
 /* Highest position that member `replica`, of any role, is known to have accepted (leader only). */
 uint64_t paxos_match(const struct paxos *px, uint16_t replica);

@@ -1,9 +1,9 @@
 /* Reads that need no log entry: a round of confirmations (ReadIndex; Ongaro 2014, section 6.4), or
  * a lease.
  *
- * One round serves all reads that arrived before it began; those that come later wait for the next
- * (PROTOCOLS 1.4). A lease's end is only computed here: whoever uses it compares it with a clock
- * read after the read. */
+ * One round serves all reads that arrived before it began; those that come later wait for the next.
+ * A lease's end is only computed here: whoever uses it compares it with a clock read after the
+ * read. */
 #include "paxos/internal.h"
 
 /* The time up to which a quorum supports me: each member's support ends sometime, mine never (P8,

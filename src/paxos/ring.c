@@ -125,7 +125,7 @@ static bool sets_config(const struct paxos *px, const struct paxos_entry *e)
 }
 
 /* The one place where an entry becomes chosen. Validity is a function of the chosen entries below
- * alone, hence the same on every replica: that is the effect chain (PROTOCOLS 0.1; Zab's primary
+ * alone, hence the same on every replica: that is the effect chain (Zab's primary
  * order, Junqueira et al., DSN 2011, by another road). */
 void ring_choose(struct turn *t)
 {

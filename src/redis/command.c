@@ -442,6 +442,8 @@ static const char differences[] =
     "| maxmemory, eviction, idle times | data is on disk, and nothing is evicted |\n"
     "| client-side caching: the order of pushes; a flush in MULTI | pushes come from the keys' "
     "leaders; such a flush names its keys |\n"
+    "| of later versions and forks: XNACK, ZMOVE, members of sets that expire, EXEC's conditions | "
+    "not built |\n"
     "| MIGRATE, SWAPDB, PFSELFTEST, LATENCY's events | not built |\n"
     "| BUSY, SCRIPT KILL, long scripts | a script is stopped at its limit, and has done nothing |\n"
     "| DEBUG, CONFIG and INFO of buffers, AOF, lazy freeing, reference counts | they are of "

@@ -112,8 +112,7 @@ struct command {
     int8_t first, last, step; /* key positions as Redis; 0: none */
     uint8_t spread;           /* enum cmd_spread */
     cmd_fn *fn;
-    const char
-        *group; /* "string", "hash", "bitmap", "generic", "connection", "server", "cluster" */
+    const char *group; /* as COMMAND DOCS has it: "string", "list", "generic", ... */
     const char *since; /* version of Redis (or "synod 0.1") that brought it */
     const char *complexity;
     const char *summary;

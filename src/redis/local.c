@@ -72,7 +72,8 @@ const struct command local_commands[] = {
     SUB("kill", "client", -3, CMD_NOPAUSE | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "connection",
         "2.4.0", "O(N) where N is the number of client connections",
         "Kill the connection of a client",
-        "<ip:port | [ID client-id] [ADDR ip:port] [LADDR ip:port] [SKIPME yes/no]>"),
+        "<ip:port | [ID client-id] [ADDR ip:port] [LADDR ip:port] [TYPE type] [USER name] [SKIPME "
+        "yes/no]>"),
     SUB("list", "client", -2, CMD_NOPAUSE | CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING, "connection",
         "2.4.0", "O(N) where N is the number of client connections",
         "Get the list of client connections",

@@ -401,10 +401,10 @@ static void strings_incrbyfloat(struct view *v, const struct cmd_args *a, struct
 
 /* ---- rows ---- */
 
-#define STRINGS(name, arity, flags, first, last, step, fn, since, complexity, summary, syntax)     \
+#define STRINGS(name, arity, flags, first, last, step, fn, since, complexity, summary, ...)        \
     {                                                                                              \
         name, NULL, arity, flags, first, last, step, CMD_SPREAD_NONE, fn, "string", since,         \
-            complexity, summary, syntax                                                            \
+            complexity, summary, __VA_ARGS__                                                       \
     }
 #define WRITES_FAST (CMD_WRITE | CMD_DENYOOM | CMD_FAST)
 

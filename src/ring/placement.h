@@ -4,8 +4,8 @@
  * with the rules below and says, for each group, on which nodes it should be and which of them
  * should lead. placement_first_moves picks, from a plan, the few changes to make now; the caller
  * makes them (learner, snapshot, promote, remove), and plans again when one has ended or a node has
- * changed. A plan is never stored: it is a pure function of the cluster map, so every node that
- * computes it from the same map gets the same plan, bit for bit.
+ * changed. A plan is never stored: it is a pure function of the cluster map and the groups' sizes
+ * and leaders, so every node that computes it from the same gets the same plan, bit for bit.
  *
  * The rules of a plan, the stronger first:
  *

@@ -3,7 +3,7 @@
  *
  * The value of a DATA entry: version:1 (1), now_ms:8, effects (shard/effects.h). now_ms is the
  * leader's clock when it evaluated, never less than the entry's before it: the group's own time, by
- * which keys expire (PROTOCOLS 4).
+ * which keys expire.
  *
  * Evaluation. Between two proposals the leader gathers the effects of all commands of a loop turn
  * in one batch, which will become the entry at position `next`. They are written to the space at

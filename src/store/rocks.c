@@ -791,7 +791,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_bytes_per_sync(o, 1u << 20);
     rocksdb_options_add_compact_on_deletion_collector_factory(o, DELETED_WINDOW, DELETED_MANY);
     /* The write buffer is never used. Nothing may ever stall: back-pressure is the node's business
-     * (PROTOCOLS 2.3). */
+     *. */
     rocksdb_options_set_write_buffer_size(o, 64u << 10);
     rocksdb_options_set_level0_slowdown_writes_trigger(o, NEVER);
     rocksdb_options_set_level0_stop_writes_trigger(o, NEVER);

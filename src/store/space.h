@@ -1,7 +1,6 @@
 /* One group's ordered key-value state in layers, newest first: the recent table (in memory,
  * versions by log position), frozen tables (on their way to the engine), the engine. One structure
- * is at once the leader's speculation, the write buffer and the cache of what was just written
- * (DESIGN 6).
+ * is at once the leader's speculation, the write buffer and the cache of what was just written.
  *
  * Positions. Writes carry the log position of their entry. Those above `applied` are *pending*: the
  * leader's own proposals. They are visible to space_get and space_range (the leader evaluates on

@@ -90,7 +90,7 @@ TEST(five_replicas_agree_under_random_faults_and_go_on_after_them)
     for (uint64_t seed = 1001; seed <= 1060; seed++) run_random(seed, 5);
 }
 
-/* ---- partial connectivity (PROTOCOLS 1.3): progress within some election timeouts, one change of
+/* ---- partial connectivity: progress within some election timeouts, one change of
  * leader a fault ---- */
 
 /* Connects only the given pairs. */

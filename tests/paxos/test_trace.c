@@ -24,7 +24,7 @@ TEST(acceptor_refuses_a_lower_ballot)
 }
 
 /* A promise carries what was accepted above the candidate's watermark, values included, even what
- * is not on disk yet: the reply waits for that too (PROTOCOLS 1.1, "promise sent before fsync"). */
+ * is not on disk yet: the reply waits for that too. */
 TEST(a_promise_carries_the_accepted_entries_and_waits_for_the_disk)
 {
     NODE(n, .id = 1, .replicas = 3);

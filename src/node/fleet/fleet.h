@@ -3,8 +3,9 @@
  * writes into the map where they shall live, each group's leader makes it so (reconcile.c), by a
  * new replica (replica.c) and a snapshot (transfer.c).
  *
- * For `front`, which shows it, and the turn. It promises: it remembers nothing that is not in the
- * map or in a group's log, so whoever leads next goes on. */
+ * For `front`, which shows it, and the turn. It promises: what was decided is in the map or in a
+ * group's log, so whoever leads next goes on; only how long a node has been silent is counted anew.
+ */
 #ifndef SYNOD_NODE_FLEET_FLEET_H
 #define SYNOD_NODE_FLEET_FLEET_H
 

@@ -1,5 +1,5 @@
 /* Should this node lead? While it is ill it gives its leaderships away and takes none. Its votes it
- * keeps: others need not wait for them (PROTOCOLS 2.3). There are three ways to be ill:
+ * keeps: others need not wait for them. There are three ways to be ill:
  *
  * Its log device is slow. One that still completes writes keeps its node's leases, so without this
  * a half-failed disk would slow every client of the groups it leads, for ever. Each node tells its

@@ -1,7 +1,7 @@
 /* Birth and death of replicas. A replica is there exactly if the engine has a record of it
  * (shard/shard.h), and takes part only once that record is durable: then a restart finds it, and
  * what its log holds counts. It dies by a tombstone, which keeps its id from ever coming back here:
- * an id that lost its log may have promised what it does not remember (PROTOCOLS 0.4). */
+ * an id that lost its log may have promised what it does not remember. */
 #include "node/fleet/fleet.h"
 #include "base/assert.h"
 #include "base/mem.h"

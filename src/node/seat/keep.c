@@ -125,12 +125,12 @@ uint64_t group_staleness(struct group *g)
 
 /* Entries may go once the engine has them here and every member has them chosen, or a snapshot of
  * it is on its way. Members that lag keep them as long as the log's quota allows; after that they
- * get a snapshot (PROTOCOLS 2.1), of a leader: so never what no majority has yet, for a
+ * get a snapshot, of a leader: so never what no majority has yet, for a
  * configuration may lie there, and whoever could lead under it learns of it from this log alone
- * (seed 15000521). In a group with a witness they keep them whatever the quota
- * (PROTOCOLS 1.7): a majority may be one member with data and the witness, whose log is then all
- * that the other can learn from if the first loses its disk; and a witness that lacks what no log
- * has may not go on if the other is away (transfer.c). */
+ * (seed 15000521). In a group with a witness they keep them whatever the quota: a majority may be
+ * one member with data and the witness, whose log is then all that the other can learn from if the
+ * first loses its disk; and a witness that lacks what no log has may not go on if the other is away
+ * (transfer.c). */
 void group_set_floor(struct group *g)
 {
     struct node *n = g->node;
