@@ -49,6 +49,7 @@ struct onlooker {
     struct family family;
     uint32_t life; /* of its connection, when it had seen `top` */
     struct top top[CALLERS_MAX];
+    uint32_t stale_life, wrote_life; /* when it last said READONLY, and wrote */
     enum ask what;
     uint64_t asked_at;
     uint32_t of, family_asked, key, lag_ms; /* ASK_READ: of whom */
@@ -119,6 +120,7 @@ static void put_read(struct onlookers *o, struct caller *c, struct onlooker *l)
     char lag[16];
     l->of = (uint32_t)draw(o, 0, o->callers.count - 1);
     l->family_asked = o->onlooker[l->of].family.number;
+    l->stale_life = c->lives;
     l->lag_ms = lags[draw(o, 0, 3)];
     snprintf(lag, sizeof lag, "%u", l->lag_ms);
     caller_put(c, "READONLY", "MAXLAG", lag);
@@ -280,6 +282,13 @@ static void written(struct onlookers *o, struct caller *c)
     for (uint32_t k = 0; k < KEYS; k++) l->top[c->id].value[k] = f->value;
 }
 
+/* What one group answers, a replica may: to a READONLY connection that did not write it. */
+static bool may_lag(const struct onlooker *l, const struct caller *c)
+{
+    bool of_one = l->what == ASK_SLOT || l->what == ASK_COUNT;
+    return of_one && l->stale_life == c->lives && l->wrote_life != c->lives;
+}
+
 static void onlooker_ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
 {
     struct onlookers *o = ctx;
@@ -288,6 +297,8 @@ static void onlooker_ended(void *ctx, struct caller *c, enum caller_outcome how,
     if (how == CALLER_UNKNOWN && writes) family_begin(o, &l->family);
     if (how == CALLER_REFUSED) l->family.going = l->family.deleted;
     if (how != CALLER_DONE) return;
+    if (writes) l->wrote_life = c->lives;
+    if (may_lag(l, c)) return;
     SIM_COUNT(o->callers.s, looks);
     switch (l->what) {
     case ASK_WRITE: written(o, c); break;
