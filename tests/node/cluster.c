@@ -107,6 +107,12 @@ void cluster_kill(struct cluster *c, uint32_t node)
     bury(m);
 }
 
+void cluster_isolate(struct cluster *c, uint32_t node, bool blocked)
+{
+    for (uint32_t n = 0; n < c->nodes; n++)
+        if (n != node) world_block(c->w, n, node, blocked), world_block(c->w, node, n, blocked);
+}
+
 static uint64_t client_turn(void *ctx, uint64_t now)
 {
     (void)ctx, (void)now;
@@ -365,6 +371,7 @@ void client_say(struct client *c, const char *format, ...)
     va_start(args, format);
     int size = vsnprintf(line, sizeof line - 2, format, args);
     va_end(args);
+    assert_true(size < (int)sizeof line - 2);
     memcpy(line + size, "\r\n", 2);
     client_send(c, bytes_of(line, (size_t)size + 2));
 }

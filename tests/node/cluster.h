@@ -59,6 +59,8 @@ void cluster_start(struct cluster *c, uint32_t node); /* nodes are counted from 
 void cluster_join(struct cluster *c, uint32_t node, uint32_t through);
 void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through);
 void cluster_kill(struct cluster *c, uint32_t node);
+/* Blocks its links to all other nodes, or opens them. */
+void cluster_isolate(struct cluster *c, uint32_t node, bool blocked);
 /* Into its store, behind its back. */
 void cluster_put_row(struct cluster *c, uint32_t node, struct bytes key, struct bytes value);
 /* Its disk as it is now; and, of a node that is down, as it was then. */

@@ -103,4 +103,27 @@ TEST(a_clock_that_stays_wrong_decides_nothing_alone)
     }
 }
 
+/* The first thing that it does on waking is to read, before it hears of its successor. */
+TEST(a_leader_that_slept_through_its_lease_reads_nothing_old)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    cluster_run(&c, 3000);
+    uint32_t old = cluster_leader(&c, 0);
+    struct client *reader = client_open(&c, old), *writer = client_open(&c, (old + 1) % 3);
+    client_says(reader, "SET a 1", "+OK\r\n");
+    cluster_run(&c, 1000);
+    cluster_isolate(&c, old, true);
+    world_pause(c.w, old, 60 * SECOND);
+    cluster_run(&c, 1000);
+    client_says(writer, "SET a 2", "+OK\r\n");
+    client_say(reader, "GET a");
+    cluster_run(&c, 10);
+    world_resume(c.w, old);
+    cluster_run(&c, 100);
+    cluster_isolate(&c, old, false);
+    client_expect(reader, "$1\r\n2\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

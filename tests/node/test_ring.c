@@ -612,4 +612,33 @@ TEST(a_witness_that_lost_its_copy_of_the_map_is_still_one)
     cluster_deinit(&c);
 }
 
+/* A member that is away would have the log kept for it, and could fetch from there. */
+TEST(what_was_never_chosen_cannot_be_fetched_from_below_a_snapshot)
+{
+    struct cluster c;
+    struct node_group_view v;
+    cluster_init_small(&c, 5, 1, 5);
+    cluster_run(&c, 3000);
+    uint32_t old = cluster_leader(&c, 0);
+    struct client *lost = client_open(&c, old), *k = client_open(&c, (old + 1) % 5);
+    cluster_kill(&c, (old + 2) % 5);
+    client_says(lost, "SET a 1", "+OK\r\n");
+    cluster_isolate(&c, old, true);
+    client_say(lost, "SET never 1");
+    cluster_run(&c, 2000);
+    assert_true(node_group(c.member[old].node, 0, &v) && v.accepted > v.chosen);
+    uint64_t never = v.accepted;
+    for (int i = 0; i < 600; i++) {
+        client_say(k, "SET %d %01500d", i, i);
+        client_expect(k, "+OK\r\n");
+    }
+    cluster_isolate(&c, old, false);
+    for (int i = 0; i < 20000 && !c.member[old].installs; i++) cluster_run(&c, 1);
+    assert_int_equal(c.member[old].installs, 1);
+    cluster_run(&c, 20);
+    assert_true(node_group(c.member[old].node, 0, &v));
+    assert_true(v.log_first == 0 || v.log_first > never);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN
