@@ -297,6 +297,12 @@ TEST(nobody_gives_up_what_no_other_has)
     cluster_run(&c, 10000);
     expect_all(k, "x");
     assert_true(says(k, "an operator asked for it"));
+    struct buf storage = {0};
+    client_say(k, "INFO replication");
+    struct bytes info = client_reply(k, &storage),
+                 told = BYTES("replicas_to_rebuild:1\r\nreplicas_without_source:1\r\n");
+    assert_non_null(memmem(info.data, info.size, told.data, told.size));
+    buf_deinit(&storage);
     assert_int_equal(c.member[0].installs, 0);
     cluster_deinit(&c);
 }

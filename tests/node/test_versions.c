@@ -152,8 +152,8 @@ TEST(frames_of_the_version_before_are_read_and_written_alike)
     uint32_t types = 0;
     fclose(f);
     while (reader_left(&r)) {
-        struct bytes payload,
-            frame = reader_take(&r, wire_frame_size(bytes_of(r.at, reader_left(&r))));
+        struct bytes payload = {0},
+                     frame = reader_take(&r, wire_frame_size(bytes_of(r.at, reader_left(&r))));
         struct buf again = {0};
         uint8_t type = 0;
         assert_true(frame.size && wire_open(frame, &type, &payload));
