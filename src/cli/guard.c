@@ -1,4 +1,5 @@
 #include "cli/guard.h"
+#include "base/mem.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -81,6 +82,82 @@ static void audit_write(struct guard *g)
     g->audit_fails = fails;
     buf_deinit(&g->audit_lines);
 }
+
+/* ---- TLS, as the options and CONFIG SET have it ---- */
+
+enum { CERT, KEY, PASSWORD, CA, CRL, PROTOCOLS, CIPHERS, SUITES, CERTS, PREFERS, TLS_SETTINGS };
+
+static const char *const certs_words[] = {"no", "yes", "optional"}; /* enum host_certs */
+
+static const char **tls_text(struct host_tls *t, size_t i)
+{
+    const char **text[] = {&t->cert_file, &t->key_file,  &t->key_password, &t->ca_file,
+                           &t->crl_file,  &t->protocols, &t->ciphers,      &t->ciphersuites};
+    return text[i];
+}
+
+/* Returns what is wrong, or NULL. */
+static const char *tls_change(struct host_tls *t, char *const *to)
+{
+    for (size_t i = 0; i < CERTS; i++)
+        if (to[i]) *tls_text(t, i) = *to[i] || i <= KEY ? to[i] : NULL;
+    if (to[CERTS]) t->client_certs = HOST_CERTS_NO;
+    while (to[CERTS] && strcasecmp(to[CERTS], certs_words[t->client_certs]) != 0)
+        if (t->client_certs++ == HOST_CERTS_OPTIONAL)
+            return "tls-auth-clients is yes, no or optional";
+    if (to[PREFERS]) t->clients_choose = strcasecmp(to[PREFERS], "yes") != 0;
+    if (to[PREFERS] && t->clients_choose && strcasecmp(to[PREFERS], "no") != 0)
+        return "tls-prefer-server-ciphers is yes or no";
+    if ((t->cluster || t->client_certs) && !t->ca_file)
+        return "to judge others' certificates it needs tls-ca-cert-file";
+    return NULL;
+}
+
+/* For connections from now on. False: `error` has a line, and all is as it was. */
+static bool tls_load(struct guard *g, char *const *changes, char *error, size_t error_size)
+{
+    struct host_tls t = g->options->tls;
+    const char *wrong = t.cert_file ? tls_change(&t, changes) : "this node was started without TLS";
+    if (wrong) snprintf(error, error_size, "%s", wrong);
+    return !wrong && host_tls(g->host, &t, &g->said.certificate_ends_s, error, error_size);
+}
+
+static const char *tls_get(void *ctx, size_t i)
+{
+    struct guard *g = ctx;
+    struct host_tls t = g->options->tls;
+    (void)tls_change(&t, g->tls);
+    if (i == CERTS) return certs_words[t.client_certs];
+    if (i == PREFERS) return t.clients_choose ? "no" : "yes";
+    return i != PASSWORD && *tls_text(&t, i) ? *tls_text(&t, i) : "";
+}
+
+static bool tls_set(void *ctx, const struct bytes *const *value, char *error, size_t error_size)
+{
+    struct guard *g = ctx;
+    char *to[TLS_SETTINGS], why[400] = "a value is too long, or no text";
+    bool good = true;
+    for (size_t i = 0; i < TLS_SETTINGS; i++) {
+        size_t size = value[i] && value[i]->size < PATH_MAX ? value[i]->size : 0;
+        to[i] = value[i] ? mem_zalloc(size + 1) : g->tls[i];
+        if (size) memcpy(to[i], value[i]->data, size);
+        good &= !value[i] || strlen(to[i]) == value[i]->size;
+    }
+    good = good && tls_load(g, to, why, sizeof why);
+    if (!good) snprintf(error, error_size, "Unable to update TLS configuration: %s", why);
+    for (size_t i = 0; i < TLS_SETTINGS; i++) {
+        if (value[i]) mem_free(good ? g->tls[i] : to[i]);
+        if (good) g->tls[i] = to[i];
+    }
+    return good;
+}
+
+static const struct node_settings tls_settings = {
+    {"tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-crl-file",
+     "tls-protocols", "tls-ciphers", "tls-ciphersuites", "tls-auth-clients",
+     "tls-prefer-server-ciphers"},
+    tls_get,
+    tls_set};
 
 /* ---- at the start ---- */
 
@@ -166,7 +243,9 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *er
 {
     const struct server_options *o = g->options;
     const char *port = strrchr(o->bind_listen, ':');
+    g->host = h;
     c->ctx = g;
+    c->settings = &tls_settings;
     c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);
     c->rescue = rescue_make(g);
     c->users_file = o->users_file ? users_file : NULL;
@@ -181,8 +260,7 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *er
         c->bind_tls = g->bind_tls;
         c->tls_shift = (int)o->tls_port - atoi(port + 1);
     }
-    return !o->tls.cert_file ||
-           host_tls(h, &o->tls, &g->said.certificate_ends_s, error, error_size);
+    return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);
 }
 
 /* ---- while it runs ---- */
@@ -206,14 +284,14 @@ void guard_turn(struct guard *g, struct node *n)
     *node_outside(n) = g->said;
 }
 
-void guard_reopen(struct guard *g, struct host *h)
+void guard_reopen(struct guard *g)
 {
     const struct server_options *o = g->options;
     char error[512];
     if (o->audit_file && !audit_open(g))
         g->log(NULL, "SIGHUP: the audit cannot be opened again, and goes on as it was");
     if (!o->tls.cert_file) return;
-    bool good = host_tls(h, &o->tls, &g->said.certificate_ends_s, error, sizeof error);
+    bool good = tls_load(g, g->tls, error, sizeof error);
     if (!good) g->log(NULL, error);
     g->log(NULL, good ? "SIGHUP: the certificates were read again"
                       : "SIGHUP: the certificates stay as they were");

@@ -15,6 +15,8 @@ struct guard {
     char rescue[65];
     char bind_client[GUARD_ADDRESS], bind_tls[GUARD_ADDRESS], bind_peer[GUARD_ADDRESS],
         bind_http[GUARD_ADDRESS];
+    struct host *host;
+    char *tls[NODE_SETTINGS_MAX]; /* what CONFIG SET has changed, by tls_settings; else NULL */
     int audit_file;
     bool audit_fails;
     struct node_outside said;
@@ -30,6 +32,6 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *config, cha
                 size_t error_size);
 /* At the end of each turn, before anything is sent. */
 void guard_turn(struct guard *g, struct node *n);
-void guard_reopen(struct guard *g, struct host *h); /* SIGHUP */
+void guard_reopen(struct guard *g); /* SIGHUP */
 
 #endif

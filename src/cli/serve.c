@@ -172,7 +172,7 @@ static uint32_t clients_limit(void)
 static uint64_t server_turn(void *ctx, uint64_t now)
 {
     struct server *s = ctx;
-    if (reopen_asked) log_reopen(s), guard_reopen(&s->guard, s->host);
+    if (reopen_asked) log_reopen(s), guard_reopen(&s->guard);
     if ((stop_asked || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
     uint64_t deadline = s->inner.turn(s->inner.ctx, now);
     guard_turn(&s->guard, s->node);

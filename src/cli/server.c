@@ -100,7 +100,7 @@ static const char *const certs_words[] = {"no", "yes", "optional", NULL};
 static const char *const names_words[] = {"off", "CN", NULL};
 
 struct tls_choices {
-    int only, cluster, certs, names;
+    int only, cluster, certs, names, prefers;
 };
 
 static int tls_settle(struct server_options *o, const char *command, struct tls_choices said)
@@ -118,6 +118,7 @@ static int tls_settle(struct server_options *o, const char *command, struct tls_
     o->tls.cluster = said.cluster;
     o->tls.client_certs = (enum host_certs)said.certs;
     o->tls.certs_name_users = said.names;
+    o->tls.clients_choose = !said.prefers;
     return EXIT_DONE;
 }
 
@@ -146,6 +147,8 @@ static void add_guard_options(struct buf *all, struct server_options *o, struct 
         {"tls-cert-file", OPTION_TEXT, &o->tls.cert_file, .value = "FILE",
          .help = "this node's certificate; SIGHUP reads all these files again"},
         {"tls-key-file", OPTION_TEXT, &o->tls.key_file, .value = "FILE", .help = "its key"},
+        {"tls-key-file-pass", OPTION_TEXT, &o->tls.key_password, .value = "PASSWORD",
+         .help = "if that is encrypted; better in --config, where ps does not show it"},
         {"tls-ca-cert-file", OPTION_TEXT, &o->tls.ca_file, .value = "FILE",
          .help = "the authorities of nodes' and clients' certificates"},
         {"tls-crl-file", OPTION_TEXT, &o->tls.crl_file, .value = "FILE",
@@ -156,6 +159,8 @@ static void add_guard_options(struct buf *all, struct server_options *o, struct 
          .help = "of TLS 1.2, in OpenSSL's words (ECDHE+AESGCM:ECDHE+CHACHA20)"},
         {"tls-ciphersuites", OPTION_TEXT, &o->tls.ciphersuites, .value = "LIST",
          .help = "of TLS 1.3 (OpenSSL's)"},
+        {"tls-prefer-server-ciphers", OPTION_CHOICE, &tls->prefers, .words = no_yes,
+         .value = "yes|no", .help = "their order counts, not the client's (yes)"},
         {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .words = certs_words, .value = "V",
          .help = "yes, no or optional: clients show a certificate (no)"},
         {"tls-auth-clients-user", OPTION_CHOICE, &tls->names, .words = names_words, .value = "V",
@@ -175,7 +180,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300, memory = 0, log_segment = 64,
              databases = 0;
     const char *found = NULL;
-    struct tls_choices tls = {0};
+    struct tls_choices tls = {.prefers = 1};
     char announce[OPTION_ADDRESS_MAX] = "";
     const struct option table[] = {
         {"data", OPTION_TEXT, &o->data_dir, .value = "DIR",

@@ -58,10 +58,12 @@ enum host_certs { HOST_CERTS_NO, HOST_CERTS_YES, HOST_CERTS_OPTIONAL };
 
 struct host_tls {
     const char *cert_file, *key_file;               /* PEM; the chain follows the certificate */
+    const char *key_password;                       /* may be NULL */
     const char *protocols, *ciphers, *ciphersuites; /* as Redis has them; NULL: ours */
     const char *ca_file, *crl_file;                 /* by which others' are judged; may be NULL */
     enum host_certs client_certs;                   /* must clients show one? */
     bool certs_name_users;                          /* its common name becomes io_conn.certified */
+    bool clients_choose;                            /* the cipher */
     bool cluster; /* whoever is dialled is a node, and speaks TLS */
 };
 /* Reads the files, for connections from now on; *ends_s: when the certificate does, since 1970.

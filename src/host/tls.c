@@ -38,7 +38,8 @@ static bool load_crl(SSL_CTX *ctx, const char *path)
 /* Returns the file that is of no use, or NULL. */
 static const char *load(SSL_CTX *ctx, const struct host_tls *o)
 {
-    SSL_CTX_set_default_passwd_cb_userdata(ctx, ""); /* nobody is there to be asked */
+    /* Never none: nobody is there to be asked. */
+    SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(o->key_password ? o->key_password : ""));
     if (!SSL_CTX_use_certificate_chain_file(ctx, o->cert_file)) return o->cert_file;
     if (!SSL_CTX_use_PrivateKey_file(ctx, o->key_file, SSL_FILETYPE_PEM) ||
         !SSL_CTX_check_private_key(ctx))
@@ -95,7 +96,8 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
     }
     /* Clients of Redis resume no sessions. */
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
-                                 SSL_OP_CIPHER_SERVER_PREFERENCE);
+                                 (o->clients_choose ? 0 : SSL_OP_CIPHER_SERVER_PREFERENCE));
+    SSL_CTX_set_default_passwd_cb_userdata(ctx, "");
     SSL_CTX_set_num_tickets(ctx, 0);
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);

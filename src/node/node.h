@@ -34,6 +34,16 @@ enum node_replica_event {
     NODE_REPLICA_DIFFERS,   /* it has applied something else than the others */
 };
 
+#define NODE_SETTINGS_MAX 16
+
+/* Settings of the program's own, for CONFIG. Both functions get node_config.ctx. */
+struct node_settings {
+    const char *name[NODE_SETTINGS_MAX]; /* NULL behind the last */
+    const char *(*get)(void *ctx, size_t i);
+    /* All or none; value[i] NULL: that one stays. False: `error` has a line. */
+    bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
+};
+
 struct node_config {
     const char *listen;                  /* where clients connect, "host:port" */
     const char *peer;                    /* where nodes connect */
@@ -60,6 +70,7 @@ struct node_config {
      * none. */
     int (*users_file)(void *ctx, bool write, struct buf *text);
     void (*audit)(void *ctx, struct bytes line); /* of JSON, with its end; may be NULL */
+    const struct node_settings *settings;        /* may be NULL */
     const char *bind_tls, *bind_http;            /* where it listens too; NULL: it does not */
     int tls_shift;             /* on all nodes the port for TLS is so far from the plain one */
     struct bytes other_secret; /* is taken too, from who dials */

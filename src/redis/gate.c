@@ -13,6 +13,8 @@ static bool has_rights(const struct gate *g, const struct command *c, const stru
     struct denial d = user_judge(g->user, c, a, g->db);
     const struct users *all = g->user->among;
     struct buf text = {0};
+    if (!d.kind && g->way == GATE_SCRIPT && g->user->audit && all->called)
+        all->called(all->ctx, g->user, c, a, g->db);
     if (!d.kind) return true;
     if (all->denied)
         all->denied(all->ctx, g->user, &d,

@@ -82,6 +82,14 @@ static bool set_reads(const struct cmd_args *a)
     return false;
 }
 
+static bool bitfield_writes(const struct cmd_args *a)
+{
+    for (uint32_t i = 2; i < a->count; i++)
+        if (bytes_equal_nocase(a->v[i], "set") || bytes_equal_nocase(a->v[i], "incrby"))
+            return true;
+    return false;
+}
+
 struct key_needs needs_of_keys(const struct command *c, const struct cmd_args *a)
 {
     static const struct {
@@ -112,6 +120,8 @@ struct key_needs needs_of_keys(const struct command *c, const struct cmd_args *a
     for (uint32_t i = 2; i < a->count; i++)
         if (bytes_equal_nocase(a->v[i], "incr") && is_among(c, " zadd "))
             return (struct key_needs){NEED_BOTH, NEED_BOTH};
+    if (is_among(c, " bitfield ") && !bitfield_writes(a))
+        return (struct key_needs){NEED_READ, NEED_READ};
     if (is_among(c, " set ") && !set_reads(a)) return less[0].needs;
     for (size_t i = 0; i < sizeof less / sizeof *less; i++)
         if (is_among(c, less[i].commands)) return less[i].needs;

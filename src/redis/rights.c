@@ -5,7 +5,11 @@ static bool has_key(const struct selector *s, unsigned need, struct bytes key)
     for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_left(&r);) {
         uint8_t met = reader_u8(&r);
         struct bytes pattern = reader_blob(&r);
-        if ((met & need) == need && bytes_glob(pattern, key, false)) return true;
+        if ((met & need) != need) continue;
+        size_t head = pattern.size - 1;
+        if (met & USER_PREFIX ? key.size >= head && (!head || !memcmp(key.data, pattern.data, head))
+                              : bytes_glob(pattern, key, false))
+            return true;
     }
     return false;
 }
@@ -19,6 +23,16 @@ static bool has_channel(const struct selector *s, struct bytes name, bool patter
         if (pattern ? bytes_equal(rule, name) : bytes_glob(rule, name, false)) return true;
     }
     return s->all_channels;
+}
+
+bool selector_has_first(const struct selector *s, const struct command *c, struct bytes word)
+{
+    size_t index = command_index(c);
+    for (struct reader r = reader_of(buf_bytes(&s->firsts)); reader_left(&r);) {
+        bool its = reader_u16(&r) == index;
+        if (bytes_compare_nocase(reader_blob(&r), word) == 0 && its) return true;
+    }
+    return false;
 }
 
 struct judging {
@@ -51,7 +65,9 @@ static struct denial judge(const struct selector *s, const struct command *c,
                            const struct cmd_args *a, uint8_t db)
 {
     size_t index = command_index(c);
-    if (!(s->commands[index / 64] >> index % 64 & 1)) return (struct denial){DENIED_COMMAND, c};
+    if (!(s->commands[index / 64] >> index % 64 & 1) &&
+        !(a->count > 1 && selector_has_first(s, c, a->v[1])))
+        return (struct denial){DENIED_COMMAND, c};
     if (c->kind == CMD_IS_IDEMPOTENT) return (struct denial){0}; /* the rest is another command */
     if (~s->databases &&
         (needs_of_all(c) & NEED_DATABASES || needs_databases(c, a, db) & ~s->databases))
@@ -92,6 +108,7 @@ bool user_same_rights(const struct user *a, const struct user *b)
         const struct selector *x = &a->selector[i], *y = &b->selector[i];
         same = memcmp(x->commands, y->commands, sizeof x->commands) == 0 &&
                x->databases == y->databases &&
+               bytes_equal(buf_bytes(&x->firsts), buf_bytes(&y->firsts)) &&
                bytes_equal(buf_bytes(&x->keys), buf_bytes(&y->keys)) &&
                bytes_equal(buf_bytes(&x->channels), buf_bytes(&y->channels));
     }

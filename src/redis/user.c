@@ -16,10 +16,13 @@ static struct bytes behind(struct bytes s, size_t size)
     return bytes_of(s.data + size, s.size - size);
 }
 
-static void take_out(struct buf *b, const uint8_t *from, const uint8_t *to)
+/* What `r`, which reads all of `b`, has read since `from`. It reads on behind that. */
+static void take_out(struct buf *b, const uint8_t *from, struct reader *r)
 {
-    memmove(b->data + (from - b->data), to, (size_t)(b->data + b->size - to));
-    b->size -= (size_t)(to - from);
+    size_t left = reader_left(r);
+    memmove(b->data + (from - b->data), r->at, left);
+    b->size -= (size_t)(r->at - from);
+    *r = reader_of(bytes_of(from, left));
 }
 
 bool user_next_word(struct bytes *text, struct bytes *word)
@@ -41,6 +44,12 @@ static void grant_row(const struct grant *g, size_t index)
 {
     uint64_t *word = &g->to->commands[index / 64], bit = 1ull << index % 64;
     *word = g->allowed ? *word | bit : *word & ~bit;
+    for (struct reader r = reader_of(buf_bytes(&g->to->firsts)); reader_left(&r);) {
+        const uint8_t *at = r.at;
+        bool its = reader_u16(&r) == index;
+        (void)reader_blob(&r);
+        if (its) take_out(&g->to->firsts, at, &r);
+    }
 }
 
 static void grant_command(void *ctx, const struct command *c)
@@ -49,16 +58,45 @@ static void grant_command(void *ctx, const struct command *c)
     (void)command_children(c, grant_command, ctx);
 }
 
-/* An earlier rule about the same says nothing any more. */
+/* An earlier rule about the same, or a part of it, says nothing any more. */
 static void remember(struct buf *rules, struct bytes rule)
 {
     for (struct reader r = reader_of(buf_bytes(rules)); reader_left(&r);) {
         const uint8_t *at = r.at;
-        if (!bytes_equal(behind(reader_blob(&r), 1), behind(rule, 1))) continue;
-        take_out(rules, at, r.at);
-        break;
+        struct bytes old = reader_blob(&r);
+        if (old.size > rule.size && old.data[rule.size] == '|') old.size = rule.size;
+        if (bytes_equal(behind(old, 1), behind(rule, 1))) take_out(rules, at, &r);
     }
     buf_blob(rules, rule);
+}
+
+/* Redis 7 has it, and so rules that were written for that may name it. */
+static bool is_of_redis_alone(const char *name)
+{
+    static const char *const names[] = {
+        "debug|?*",       "failover",     "latency|graph", "memory|malloc-stats",
+        "memory|purge",   "migrate",      "module",        "module|?*",
+        "pfselftest",     "psync",        "replconf",      "replicaof",
+        "restore-asking", "script|debug", "slaveof",       "sync"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (bytes_glob(bytes_str(names[i]), bytes_str(name), false)) return true;
+    return false;
+}
+
+/* +select|0, +fcall|name */
+static const char *grant_first(const struct grant *g, char *name)
+{
+    char *bar = strrchr(name, '|');
+    if (!bar || !bar[1] || !g->allowed) return UNKNOWN;
+    *bar = 0;
+    const struct command *c = command_named(name);
+    *bar = '|';
+    if (!c || c->flags & CMD_CONTAINER) return UNKNOWN;
+    if (c->parent) return "Allowing first-arg of a subcommand is not supported";
+    struct buf *firsts = &g->to->firsts;
+    if (selector_has_first(g->to, c, bytes_str(bar + 1))) return NULL;
+    buf_u16(firsts, (uint16_t)command_index(c));
+    return buf_blob(firsts, bytes_str(bar + 1)), NULL;
 }
 
 static const char *apply_commands(struct selector *s, struct users *among, struct bytes rule)
@@ -70,7 +108,7 @@ static const char *apply_commands(struct selector *s, struct users *among, struc
     if (strcmp(text + 1, "@all") == 0) {
         memset(s->commands, g.allowed ? 0xff : 0, sizeof s->commands);
         s->from_all = g.allowed;
-        return buf_clear(&s->rules), NULL;
+        return buf_clear(&s->rules), buf_clear(&s->firsts), NULL;
     }
     int category = text[1] == '@' ? needs_category(behind(rule, 2)) : -1;
     const struct command *c = command_named(text + 1);
@@ -81,7 +119,9 @@ static const char *apply_commands(struct selector *s, struct users *among, struc
     } else if (c) {
         grant_command(&g, c);
     } else {
-        return UNKNOWN;
+        const char *wrong = is_of_redis_alone(text + 1) ? NULL : grant_first(&g, text + 1);
+        if (wrong) return wrong;
+        s->new_rules = true;
     }
     return remember(&s->rules, bytes_str(text)), NULL;
 }
@@ -95,7 +135,10 @@ static void add_pattern(struct buf *patterns, uint8_t met, struct bytes pattern)
         *had |= met;
         return;
     }
-    buf_u8(patterns, met);
+    size_t plain = 0;
+    while (plain < pattern.size && !strchr("*?[\\", pattern.data[plain])) plain++;
+    bool prefix = plain + 1 == pattern.size && pattern.data[plain] == '*';
+    buf_u8(patterns, met | (prefix ? USER_PREFIX : 0));
     buf_blob(patterns, pattern);
 }
 
@@ -172,7 +215,8 @@ static void selectors_keep(struct user *u, uint32_t count)
 {
     while (u->selectors > count) {
         struct selector *s = &u->selector[--u->selectors];
-        buf_deinit(&s->rules), buf_deinit(&s->keys), buf_deinit(&s->channels);
+        buf_deinit(&s->rules), buf_deinit(&s->firsts);
+        buf_deinit(&s->keys), buf_deinit(&s->channels);
     }
 }
 
@@ -200,16 +244,16 @@ static void reset(struct user *u)
 
 static const char *apply_hash(struct user *u, bool adds, struct bytes hash)
 {
-    size_t at = 0, digits = 0;
+    size_t digits = 0;
     while (digits < hash.size && strchr("0123456789abcdef", hash.data[digits])) digits++;
     if (digits != USER_HASH || hash.size != USER_HASH)
         return "A password's hash is 64 hexadecimal digits, in lower case";
-    while (at < u->hashes.size && memcmp(u->hashes.data + at, hash.data, USER_HASH) != 0)
-        at += USER_HASH;
-    if (at < u->hashes.size)
-        take_out(&u->hashes, u->hashes.data + at, u->hashes.data + at + USER_HASH);
-    else if (!adds)
-        return "The user has no such password";
+    size_t before = u->hashes.size;
+    for (struct reader r = reader_of(buf_bytes(&u->hashes)); reader_left(&r);) {
+        struct bytes had = reader_take(&r, USER_HASH);
+        if (bytes_equal(had, hash)) take_out(&u->hashes, had.data, &r);
+    }
+    if (!adds && u->hashes.size == before) return "The user has no such password";
     if (adds) u->nopass = false, buf_append_bytes(&u->hashes, hash);
     return NULL;
 }
@@ -289,7 +333,7 @@ static void put_patterns(const struct buf *patterns, struct buf *out)
 {
     static const char *const sign[] = {" &", " %R~", " %W~", " ~"};
     for (struct reader r = reader_of(buf_bytes(patterns)); reader_left(&r);) {
-        buf_append_bytes(out, bytes_str(sign[reader_u8(&r)]));
+        buf_append_bytes(out, bytes_str(sign[reader_u8(&r) & NEED_BOTH]));
         buf_append_bytes(out, reader_blob(&r));
     }
 }

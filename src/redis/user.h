@@ -11,14 +11,18 @@
 #define USER_TEXT_MAX (32u << 10) /* of one's rules */
 #define USER_COMMANDS 1024        /* rows of the command table, at most */
 
+#define USER_PREFIX 0x80 /* nothing in a pattern is special but a * at its end */
+
 /* A command is allowed if one selector allows all that it needs. */
 struct selector {
     uint64_t commands[USER_COMMANDS / 64]; /* by command_index */
     bool from_all;                         /* they came about from all, or from none, */
     struct buf rules;                      /* ... by these: blobs */
-    struct buf keys, channels;             /* enum need:1 · pattern blob, one after another */
+    struct buf firsts;                     /* also: command_index:2 · with this argument, blob */
+    struct buf keys, channels;             /* enum need, USER_PREFIX:1 · pattern blob; and more */
     uint8_t of_all;                        /* enum need: what is met for every key */
     bool all_channels;
+    bool new_rules; /* nodes below level 2 cannot read them */
     uint64_t databases;
 };
 
@@ -67,6 +71,7 @@ struct denial {
 /* Of a command whose arity fits, asked in database `db`. */
 struct denial user_judge(const struct user *u, const struct command *c, const struct cmd_args *a,
                          uint8_t db);
+bool selector_has_first(const struct selector *s, const struct command *c, struct bytes word);
 /* For keys that a command comes upon. u NULL: anybody. Any thread. */
 bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
 bool user_same_rights(const struct user *a, const struct user *b);

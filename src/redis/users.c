@@ -148,6 +148,13 @@ static bool change(struct users *all, const struct cmd_args *a, struct buf *why)
     return true;
 }
 
+static bool has_new_rules(const struct user *u)
+{
+    for (uint32_t i = 0; i < u->selectors; i++)
+        if (u->selector[i].new_rules) return true;
+    return u->bytes_max;
+}
+
 void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct change c;
@@ -161,8 +168,10 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     uint32_t before = all->count;
     if (change(all, a, &why)) users_encode(all, &list);
     for (uint32_t i = 0; c.settings.level < 2 && i < all->count && !why.size; i++)
-        if (all->user[i]->bytes_max)
-            buf_printf(&why, "maxbytes is there once all nodes are upgraded");
+        if (has_new_rules(all->user[i]))
+            buf_printf(&why,
+                       "maxbytes, and rules for a first argument or a command that only Redis "
+                       "has, are there once all nodes are upgraded");
     if (list.size > USERS_BYTES_MAX)
         buf_printf(&why, "All users' rules together are 256 KiB at most");
     if (why.size) {

@@ -22,6 +22,9 @@ struct users {
     uint32_t *categories;
     /* The gate has refused one of them something; may be NULL. */
     void (*denied)(void *ctx, const struct user *u, const struct denial *d, const char *context);
+    /* ... or has let a script of one that is audited call something; may be NULL. */
+    void (*called)(void *ctx, const struct user *u, const struct command *c,
+                   const struct cmd_args *a, uint8_t db);
     void *ctx;
 };
 
@@ -35,10 +38,10 @@ const uint32_t *users_categories(struct users *all);                 /* [command
  * `why` names the line, and `all` is of no use. */
 bool users_load(struct users *all, struct bytes text, struct buf *why);
 
-/* What a request carries of its user: 0 if nothing need be asked. */
+/* What a request carries of its user: 0 if nothing need be asked or recorded. */
 static inline uint32_t users_ticket(const struct user *u)
 {
-    return u->almighty ? 0 : u->id;
+    return u->almighty && !(u->audit && u->among) ? 0 : u->id;
 }
 /* NULL for 0. Who is not known here may do nothing. */
 static inline const struct user *users_holder(const struct users *all, uint32_t ticket)

@@ -150,6 +150,58 @@ TEST(selectors_and_databases_do_not_add_up)
     cluster_deinit(&c);
 }
 
+TEST(a_command_may_be_allowed_with_one_first_argument)
+{
+    struct cluster c;
+    const char *one = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"; /* return 1 */
+    struct client *admin = with_ann(&c, "~* +multi +exec +get|A +select|0 +fcall|f +strlen|a"),
+                  *k = ann(&c, 1);
+    client_say(admin, "ACL SETUSER ann +evalsha|%s -strlen", one), client_expect(admin, OK);
+    begins(admin, "SCRIPT LOAD \"return 1\"", "$40");
+    begins(admin,
+           "FUNCTION LOAD \"#!lua name=l\\nlocal f = function() return 2 end "
+           "redis.register_function('f', f) redis.register_function('g', f)\"",
+           "$1");
+    begins(k, "GET a", "$1"), begins(k, "SELECT 0", OK);
+    begins(k, "GET b", "-NOPERM"), begins(k, "GET 0", "-NOPERM"), begins(k, "STRLEN a", "-NOPERM");
+    begins(k, "FCALL g 0", "-NOPERM"), begins(k, "EVAL \"return 1\" 0", "-NOPERM");
+    client_say(k, "MULTI\r\nEVALSHA %s 0\r\nFCALL f 0\r\nEXEC", one);
+    client_expect(k, OK QUEUED QUEUED "*2\r\n:1\r\n:2\r\n");
+    begins(admin, "ACL SETUSER ann -@string", OK), begins(k, "GET a", "-NOPERM");
+    const char *wrong[] = {"-get|a",         "+get|",         "+get|a|b",
+                           "+config|nosuch", "+config|get|a", "+no|a"};
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        char line[64];
+        snprintf(line, sizeof line, "ACL SETUSER ann %s", wrong[i]);
+        begins(admin, line, "-ERR");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(rules_that_were_written_for_redis_are_taken)
+{
+    struct cluster c;
+    struct buf storage = {0};
+    struct client *admin =
+                      with_ann(&c, "%R~a +bitfield +psync -debug|segfault +memory|doctor +memory"),
+                  *k = ann(&c, 1);
+    client_say(admin, "ACL GETUSER ann");
+    assert_true(bytes_glob(BYTES("*\n-@all +bitfield +psync -debug|segfault +memory\r*"),
+                           client_reply(admin, &storage), false));
+    begins(k, "BITFIELD a GET u8 0", "*1\r\n:49");
+    begins(k, "BITFIELD a GET u8 0 SET u8 0 1", "-NOPERM");
+    begins(admin, "CONFIG SET acllog-max-len 2", OK);
+    k = ann(&c, 0);
+    begins(k, "GET a", "-NOPERM"), begins(k, "DEL a", "-NOPERM"), begins(k, "TTL a", "-NOPERM");
+    client_say(admin, "ACL LOG");
+    assert_true(
+        bytes_glob(BYTES("\\*2\r*cmd=ttl *cmd=del *"), client_reply(admin, &storage), false));
+    begins(k, "HELLO 2 AUTH default x nosuch", "-ERR"), begins(k, "GET a", "-NOPERM");
+    begins(k, "HELLO 2 AUTH ann wrong AUTH default x", "*"), begins(k, "GET a", "$1");
+    buf_deinit(&storage);
+    cluster_deinit(&c);
+}
+
 TEST(who_may_write_keys_may_not_run_the_cluster_or_scripts)
 {
     struct cluster c;

@@ -147,6 +147,28 @@ def certificates_are_changed_while_it_serves(env):
     expect(k.do("PING") == b"PONG" and "ends in" not in run(status).stdout)
 
 
+@scenario(backends=("epoll",))
+def config_set_changes_tls_whole_or_not_at_all(env):
+    ca = Authority(env)
+    n = secured(env, ca, "--audit-log", env.dir + "/audit", nodes=1).nodes[0]
+    k, (cert, key) = ca.conn(n), ca.issue("next", "serverAuth")
+    ca.openssl("pkey -in next.key -out locked.key -aes256 -passout pass:sesame")
+    locked, before = f"{ca.dir}/locked.key", k.do("CONFIG", "GET", "tls-*")
+    for wrong in (["tls-cert-file", cert], ["tls-cert-file", cert, "tls-key-file", locked], ["tls-key-file", ""], ["tls-ca-cert-file", ""], ["tls-ciphers", "none"],
+                  ["tls-auth-clients", "maybe"], ["tls-prefer-server-ciphers", "1"], ["tls-protocols", "TLSv1.3\0"], ["tls-crl-file", "x" * 5000],
+                  ["tls-protocols", "TLSv1.2", "no-such", 1]):
+        expect(k.do("CONFIG", "SET", *wrong).startswith("ERR") and k.do("CONFIG", "GET", "tls-*") == before, wrong)
+    expect(ca.conn(n).sock.getpeercert() == k.sock.getpeercert())
+    expect(k.do("CONFIG", "SET", "tls-cert-file", cert, "tls-key-file", locked, "tls-key-file-pass", "sesame", "tls-protocols", "TLSv1.2") == b"OK")
+    n.signal(signal.SIGHUP)
+    until(10, "it reads the new ones again", lambda: "were read again" in n.said())
+    now = ca.conn(n).sock
+    expect("next" in repr(now.getpeercert()) and now.version() == "TLSv1.2" and k.do("CONFIG", "GET", "tls-key-file")[1].decode() == locked)
+    expect("sesame" not in repr(k.do("CONFIG", "GET", "*")) + pathlib.Path(env.dir, "audit").read_text("ascii"))
+    expect(k.do("CONFIG", "SET", "tls-auth-clients", "yes", "tls-key-file", key) == b"OK")
+    is_turned_away(n, lambda: ca.conn(n), "did not return a certificate")
+
+
 @scenario(limit=120, backends=("epoll",))
 def nodes_get_another_authority_while_they_serve_and_who_keeps_the_old_one_stays_out(env):
     old, new, c = Authority(env), Authority(env, "new"), env.cluster()
@@ -221,6 +243,29 @@ def what_somebody_between_nodes_changes_is_not_taken(env):
         expect(c.ask("SET", i, "planted" * 1000) == b"OK")
     c.expect_equal_digests()
     expect(len(heard) > 200000 and "bad record mac" in c.nodes[0].said() + other.said(), len(heard), other.said())
+
+
+@scenario(backends=("epoll",))
+def somebody_before_the_clients_port_or_the_http_port_reads_and_changes_nothing(env):
+    ca, n = Authority(env), env.cluster(nodes=1).nodes[0]
+    n.start(*ca.words(), "--tls-only", "yes", "--http", f"127.0.0.1:{n.port + 1000}")
+    k, context = until(20, "it listens", lambda: ca.conn(n, shift=0)), ssl.create_default_context(cafile=ca.dir / "ca.crt")
+    for port, words, answer in ((n.port, lambda v: encode(("SET", v[:7], v)) + b"QUIT\r\n", b"+OK"),
+                                (n.port + 1000, lambda v: b"GET /metrics HTTP/1.1\r\nX: %s\r\n\r\n" % v, b"redis_up")):
+        heard, door = bytearray(), socket.create_server(("127.0.0.1", 0))
+        threading.Thread(target=tap, args=(door, port, heard), daemon=True).start()
+        with Conn(door.getsockname(), tls=context) as through:
+            through.raw(words(b"planted" * 100))
+            expect(answer in through.rest() and len(heard) > 700 and b"planted" not in heard and b"redis_up" not in heard)
+        heard, door = bytearray(), socket.create_server(("127.0.0.1", 0))
+        threading.Thread(target=tap, args=(door, port, heard, 5000), daemon=True).start()
+        with Conn(door.getsockname(), tls=context) as through:
+            through.raw(words(b"changed" * 1000))
+            try:
+                expect(False, "it was answered:", through.rest())
+            except ssl.SSLError as error:
+                expect("BAD_RECORD_MAC" in str(error), error)
+    expect(k.do("KEYS", "*") == [b"planted"])
 
 
 @scenario(limit=120, backends=("epoll",))

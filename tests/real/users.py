@@ -10,12 +10,15 @@ import urllib.error
 import urllib.request
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Conn, expect, main, refused, run, scenario, until
+from harness import Conn, encode, expect, main, refused, run, scenario, until
 from programs import tool
 
 DEPLOY = pathlib.Path(__file__).parent / "../../deploy"
 MAKERS = {"string": "SET K V", "hash": "HSET K 1 V", "list": "RPUSH K V 1", "set": "SADD K V 1", "sorted-set": "ZADD K 1 V", "geo": "GEOADD K 1 1 V 1 1 1",
           "stream": "XADD K 1-1 1 V", "hyperloglog": "PFADD K V"}
+# What the 13 panels of redis_exporter's board ask for.
+USUAL_BOARD = """up uptime_in_seconds connected_clients blocked_clients memory_used_bytes memory_max_bytes commands_total commands_duration_seconds_total
+keyspace_hits_total keyspace_misses_total net_input_bytes_total net_output_bytes_total db_keys db_keys_expiring expired_keys_total evicted_keys_total"""
 CALL = "return redis.call(unpack(ARGV))"
 CONTEXTS = [lambda c: [c], lambda c: [["MULTI"], c, ["EXEC"]], lambda c: [["BEGIN"], c, ["COMMIT"]], lambda c: [["EVAL", CALL, 0, *c]],
             lambda c: [["FCALL", "call", 0, *c]], lambda c: [["IDEMPOTENT", random.random(), *c]], lambda c: [["TRACE", *c]]]
@@ -45,8 +48,20 @@ def commands_of(docs):
         doc = fields(doc)
         if "subcommands" in doc:
             yield from commands_of(doc["subcommands"])
-        elif doc["group"] not in (b"connection", b"transactions", b"pubsub") and not name.startswith(("wait", "readonly")):
+        else:
             yield name, doc["group"].decode(), doc.get("arguments", [])
+
+
+def alone(n, admin, commands):
+    """All that a connection of its own is told, which asks for a secret behind these commands while the secret is written."""
+    with entered(n, "ann", "pw") as k:
+        k.raw(b"".join(map(encode, [*commands, ("GET", "x:string")])))
+        admin.do("SET", "x:SECRET", 1)
+        try:
+            k.send("QUIT")
+            return k.rest()
+        except ConnectionError:
+            return bytes(k.buffer)
 
 
 @scenario(limit=300, backends=("epoll",))
@@ -54,7 +69,9 @@ def no_command_of_the_table_goes_beyond_its_users_keys(env):
     """r: may be read, w: written, b: both, x: neither. The values of w: and x: must never be seen, nor get into b:; r: and x: must not change."""
     c = env.cluster(groups=4).up()
     admin, k = c.nodes[0].conn(), c.nodes[1].conn()
-    admin.do("ACL", "SETUSER", "ann", "on", ">pw", "%R~r:*", "%W~w:*", "~b:*", "+@all", "-@admin", "-function")
+    admin.do("CONFIG", "SET", "notify-keyspace-events", "KEA")
+    admin.do("CONFIG", "SET", "requirepass", "for who says RESET")
+    admin.do("ACL", "SETUSER", "ann", "on", ">pw", "%R~r:*", "%W~w:*", "~b:*", "&*", "+@all", "-@admin", "-function")
     admin.do("FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('call', function(_, ARGV) {CALL} end)")
     expect(k.do("AUTH", "ann", "pw") == admin.do("SET", "x:SECRET", 1) == b"OK")
     tried = allowed = 0
@@ -66,7 +83,8 @@ def no_command_of_the_table_goes_beyond_its_users_keys(env):
         before = admin.pipeline([("DEL", *keys), *fill, *dumps])[-4:]
         for context in CONTEXTS * env.seconds(1, 10):
             command = [*name.split("|"), *words_of(arguments, env.rng, lambda keys=keys: env.rng.choice(keys))]
-            replies = repr(k.pipeline(context(command)))
+            changes_it = group in ("connection", "transactions", "pubsub") or name.startswith(("wait", "readonly"))
+            replies = repr(alone(c.nodes[1], admin, context(command)) if changes_it else k.pipeline(context(command)))
             after = admin.pipeline(dumps)
             expect("SECRET" not in replies + repr(after[3]) and after[:2] == before[:2], context(command), replies)
             tried, allowed = tried + 1, allowed + ("Err" not in replies and "NOPERM" not in replies)
@@ -78,7 +96,7 @@ def no_command_of_the_table_goes_beyond_its_users_keys(env):
 
 def guarded(env):
     users, audit = pathlib.Path(env.dir, "users"), pathlib.Path(env.dir, "audit")
-    users.write_text("# all\nuser default off\nuser admin on >sesame1 ~* &* +@all\n\nuser app on >sesame2 audit=writes ~a* +@string\n", "ascii")
+    users.write_text("# all\nuser default off\nuser admin on >sesame1 ~* &* +@all\n\nuser app on >sesame2 audit=writes ~a* +@string +eval\n", "ascii")
     c = env.cluster(nodes=1)
     n = c.nodes[0]
     n.extra = ["--aclfile", str(users), "--audit-log", str(audit), "--http", f"127.0.0.1:{n.port + 1000}"]
@@ -129,7 +147,7 @@ def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
     k.pipeline([("CONFIG", "SET", "slowlog-log-slower-than", 0, "requirepass", "sesame3"), ("ACL", "SETUSER", "bob", ">sesame4", "+get"),
                 ("ACL", "SETUSER", ">sesame6"), ("ACL", "SETUSER", "bob", "nosesame"), ("ACL", "DRYRUN", "bob", "AUTH", "sesame7"),
                 ("AUTH", "sesame5", "sesame5"), ("HELLO", 2, "AUTH", "admin", "sesame1")])
-    entered(n, "app", "sesame2").pipeline([("SET", b'a"\n\xff', "value"), ("GET", "a"), ("GET", "b")])
+    entered(n, "app", "sesame2").pipeline([("SET", b'a"\n\xff', "value"), ("EVAL", CALL, 0, "INCR", "a2"), ("GET", "a"), ("GET", "b")])
     k.do("ECHO", "end")
     seen = [monitor.reply()]
     while b'"end"' not in seen[-1]:
@@ -137,7 +155,7 @@ def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
     expect(any(line.endswith(b'"GET" "a"') for line in seen), seen)
     lines = [(line["event"], line.get("user"), line["what"]) for line in map(json.loads, audit.read_text("ascii").splitlines())]
     for line in (("start", None, []), ("connect", "", []), ("auth", "app", []), ("admin", "admin", ["ACL", "SETUSER", "bob", "(redacted)", "+get"]),
-                 ("write", "app", ["SET", 'a"\n\xff']), ("denied", "app", ["app", "key", "b"])):
+                 ("write", "app", ["SET", 'a"\n\xff']), ("write", "app", ["INCR", "a2"]), ("denied", "app", ["app", "key", "b"])):
         expect(line in lines, line, lines)
     expect(fields(k.do("ACL", "LOG")[0])["object"] == b"b" and not any(event == "read" for event, _, _ in lines))
     expect("sesame" not in repr([seen, lines, n.said(), k.pipeline([("SLOWLOG", "GET", -1), ("ACL", "LOG"), ("ACL", "LIST"), ("CONFIG", "GET", "*")])]))
@@ -160,6 +178,7 @@ def metrics_are_for_who_may_ask_info_and_have_all_that_is_deployed(env):
     values = {name: float(value) for name, value in (line.split() for line in text.splitlines() if line[0] != "#")}
     expect(values['redis_commands_total{cmd="set"}'] == values['redis_db_keys{db="db0"}'] == 1 and values["synod_nodes_silent"] == 0, text)
     used = set(re.findall(r"\b(?:redis|synod)_\w+", (DEPLOY / "alerts.yml").read_text() + (DEPLOY / "grafana.json").read_text()))
+    used |= {"redis_" + name for name in USUAL_BOARD.split()}
     lacking = used - {name.split("{")[0] for name in values}
     expect(lacking == {"synod_certificate_end_timestamp_seconds"}, lacking)
     admin = entered(n, "admin", "sesame1")

@@ -29,6 +29,8 @@ struct door { /* of the peer port (door.c) */
 
 #define ACCESS_GUESSERS 64
 
+#define ACCESS_REFUSALS 128 /* of ACL LOG, until CONFIG SET says otherwise */
+
 struct access { /* who may be a client (auth.c), and who looks on (audit.c) */
     struct users *users;
     struct buf row;      /* that they are of, */
@@ -43,7 +45,7 @@ struct access { /* who may be a client (auth.c), and who looks on (audit.c) */
     uint64_t noted_until, left_out; /* of the audit's lines about strangers */
     struct client *asker;           /* who is at the gate; NULL: a script */
     struct refusal *refusals;       /* ACL LOG, the newest first */
-    uint64_t refusal_id;
+    uint64_t refusal_id, refusals_max;
     struct list monitors;
 };
 

@@ -4,7 +4,6 @@
 
 #include <openssl/rand.h>
 
-#define REFUSALS_MAX   128
 #define SAME_WITHIN_MS 60000
 
 static int shown(struct bytes word)
@@ -222,7 +221,7 @@ void acl_forget(struct node *n)
 static struct refusal *refusal_like(struct node *n, const struct what *what)
 {
     struct refusal **at = &n->access.refusals, *r;
-    for (int i = 1; i < REFUSALS_MAX && (r = *at); i++, at = &r->older)
+    for (uint64_t i = 1; i < n->access.refusals_max && (r = *at); i++, at = &r->older)
         if (memcmp(&r->what, what, sizeof *what) == 0 && n->wall_ms - r->last_ms < SAME_WITHIN_MS)
             return *at = r->older, r;
     forget_from(at);
@@ -247,6 +246,7 @@ void acl_note(struct node *n, struct client *c, struct bytes user, const struct 
     r->count++, r->last_ms = n->wall_ms;
     buf_clear(&r->client);
     if (c) client_line(c, &r->client), r->client.size--;
+    if (!n->access.refusals_max) acl_forget(n);
     n->stats.denied[d->kind]++;
     audit(n, c, "denied", (struct bytes[]){user, bytes_str(what.reason), bytes_str(what.object)},
           3);

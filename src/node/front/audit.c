@@ -29,17 +29,22 @@ static void put_word(void *ctx, struct bytes word)
     put_quoted(line, word, "\\u00");
 }
 
-static struct buf line_begin(struct node *n, const struct client *c, const char *event)
+/* u: whose script it is about; else NULL. */
+static struct buf line_begin(struct node *n, const struct client *c, const struct user *u,
+                             uint8_t db, const char *event)
 {
     struct buf line = {0};
     buf_printf(&line, "{\"ms\":%lld,\"event\":\"%s\"", (long long)n->wall_ms, event);
     if (n->access.left_out)
         buf_printf(&line, ",\"left_out\":%llu", (unsigned long long)n->access.left_out);
     n->access.left_out = 0;
-    if (c) {
-        buf_printf(&line, ",\"client\":%llu,\"from\":\"%s\",\"db\":%u,\"user\":",
-                   (unsigned long long)c->id, c->conn->peer, multi_database(c));
-        put_quoted(&line, bytes_str(c->stranger ? "" : c->user->name), "\\u00");
+    if (c)
+        buf_printf(&line, ",\"client\":%llu,\"from\":\"%s\"", (unsigned long long)c->id,
+                   c->conn->peer);
+    if (u) buf_append_bytes(&line, BYTES(",\"from\":\"script\""));
+    if (c || u) {
+        buf_printf(&line, ",\"db\":%u,\"user\":", c ? multi_database(c) : db);
+        put_quoted(&line, bytes_str(u ? u->name : c->stranger ? "" : c->user->name), "\\u00");
     }
     buf_append_bytes(&line, BYTES(",\"what\":["));
     return line;
@@ -65,24 +70,36 @@ void audit(struct node *n, const struct client *c, const char *event, const stru
            uint32_t count)
 {
     if (!n->config.audit || ((!c || c->stranger) && is_too_many(n))) return;
-    struct buf line = line_begin(n, c, event);
+    struct buf line = line_begin(n, c, NULL, 0, event);
     for (uint32_t i = 0; i < count; i++) put_word(&line, word[i]);
     line_end(n, &line);
 }
 
 /* What concerns the server or all keys, in full; of commands on keys, by rule, never the values. */
-static void record(struct client *c, const struct command *cmd, const struct cmd_args *a)
+static void record(struct node *n, const struct client *c, const struct user *u, uint8_t db,
+                   const struct command *cmd, const struct cmd_args *a)
 {
     bool writes = cmd->flags & CMD_WRITE;
     bool whole =
         cmd->flags & CMD_ADMIN || (writes && cmd->flags & CMD_LIBRARY) || needs_of_all(cmd);
     unsigned does = cmd->flags & CMD_SCRIPT ? NEED_BOTH : writes ? NEED_WRITE : NEED_READ;
-    if (!whole && !(c->user->audit & does && (cmd->first || cmd->flags & CMD_WALK))) return;
-    struct buf line = line_begin(c->node, c, whole ? "admin" : writes ? "write" : "read");
+    if (!whole && !(u->audit & does && (cmd->first || cmd->flags & CMD_WALK))) return;
+    struct buf line = line_begin(n, c, c ? NULL : u, db,
+                                 whole    ? "admin"
+                                 : writes ? "write"
+                                          : "read");
+    whole |= cmd->flags & CMD_ROAMS; /* its patterns name keys */
     for (uint32_t i = 0; i < (whole ? a->count : cmd->parent ? 2 : 1); i++)
         put_word(&line, needs_shown(cmd, a, i));
     if (!whole) (void)command_keys(cmd, a, put_word, &line);
-    line_end(c->node, &line);
+    line_end(n, &line);
+}
+
+void audit_called(void *node, const struct user *u, const struct command *cmd,
+                  const struct cmd_args *a, uint8_t db)
+{
+    struct node *n = node;
+    if (n->config.audit) record(n, NULL, u, db, cmd, a);
 }
 
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -90,7 +107,7 @@ void audit_command(struct client *c, const struct command *cmd, const struct cmd
     struct node *n = c->node;
     struct list *all = &n->access.monitors;
     struct buf line = {0};
-    if (n->config.audit) record(c, cmd, a);
+    if (n->config.audit) record(n, c, c->user, 0, cmd, a);
     if (list_empty(all) || cmd->flags & CMD_ADMIN) return;
     buf_printf(&line, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000,
                (int)(n->wall_ms % 1000), c->db, c->conn->peer);

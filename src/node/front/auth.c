@@ -175,7 +175,10 @@ static void denied(void *ctx, const struct user *u, const struct denial *d, cons
 {
     struct node *n = ctx;
     struct client *c = n->access.asker;
+    const struct command *last = c ? c->last_command : NULL;
+    if (c) c->last_command = d->command; /* for the line about it */
     acl_note(n, c, bytes_str(u->name), d, context);
+    if (c) c->last_command = last;
     if (c && d->command->kind == CMD_IS_SELECT) c->closing = true; /* as client_may_select */
 }
 
@@ -192,7 +195,7 @@ void auth_take_users(struct node *n, struct bytes row)
     struct users *old = a->users, *all = a->users = users_decode(row);
     buf_deinit(&a->row);
     a->row = buf_copy(row);
-    all->denied = denied, all->ctx = n;
+    all->denied = denied, all->called = audit_called, all->ctx = n;
     if (all->user[0]->nopass) apply(all->user[0], buf_bytes(&a->password));
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
@@ -230,6 +233,7 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 {
     struct access *a = &n->access;
     struct buf row = {0};
+    a->refusals_max = ACCESS_REFUSALS;
     if (n->config.password && *n->config.password)
         buf_u8(&a->password, '#'), auth_hash(bytes_str(n->config.password), &a->password);
     user_init(&a->rescuer, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));

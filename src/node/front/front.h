@@ -35,6 +35,9 @@ void audit(struct node *n, const struct client *c, const char *event, const stru
            uint32_t count);
 /* For the audit and for MONITOR: a command that has passed the gate. */
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
+/* users.called */
+void audit_called(void *node, const struct user *u, const struct command *cmd,
+                  const struct cmd_args *a, uint8_t db);
 
 /* ---- auth.c ---- */
 bool auth_init(struct node *n, char *error, size_t error_size);

@@ -150,7 +150,7 @@ static void local_hello(struct local *l)
     struct client *c = l->c;
     uint8_t version = c->version;
     struct bytes name = {0};
-    uint32_t i = 1;
+    uint32_t i = 1, auth = 0;
     int64_t v;
 
     if (l->a->count > 1) {
@@ -169,7 +169,7 @@ static void local_hello(struct local *l)
         if (arg_is(l, i, "setname") && i + 1 < l->a->count) {
             name = l->a->v[++i];
         } else if (arg_is(l, i, "auth") && i + 2 < l->a->count) {
-            if (!auth_check(c, l->a->v[i + 1], l->a->v[i + 2], l->out)) return;
+            auth = i;
             i += 2;
         } else {
             reply_errorf(l->out, "ERR Syntax error in HELLO option '%.*s'",
@@ -178,6 +178,7 @@ static void local_hello(struct local *l)
             return;
         }
     }
+    if (auth && !auth_check(c, l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
     if (c->stranger) {
         reply_error(l->out, "NOAUTH HELLO must be called with the client already authenticated, or "
                             "with AUTH <user> <pass> behind its version");

@@ -4,6 +4,7 @@
  * What the node answers by itself (PING) is answered when EXEC comes, and travels as a reply. */
 #include "node/front/front.h"
 #include "base/mem.h"
+#include "base/sha1.h"
 #include "redis/multi.h"
 #include "redis/once.h"
 #include "redis/txn.h"
@@ -217,6 +218,20 @@ void multi_selected(struct request *r)
     if (got.status == OUTCOME_UNKNOWN) c->closing = true; /* it cannot know where it is */
 }
 
+/* What is queued has a script's code in place of its name. Makes `a` what was asked. */
+static const struct command *as_asked(const struct client *c, uint8_t db, struct cmd_args *a,
+                                      char sha[SHA1_HEX])
+{
+    const struct command *cmd = command_find(a, NULL);
+    const uint8_t *end =
+        cmd->kind == CMD_IS_FCALL ? memchr(a->v[1].data, '\n', a->v[1].size) : NULL;
+    if (end) a->v[1].size = (size_t)(end - a->v[1].data);
+    if (cmd->kind != CMD_IS_EVAL || !user_judge(c->user, cmd, a, db).kind) return cmd;
+    sha1_hex(a->v[1], sha);
+    a->v[1] = bytes_of(sha, SHA1_HEX);
+    return command_named(cmd->flags & CMD_WRITE ? "evalsha" : "evalsha_ro");
+}
+
 /* Rights may have changed since they were queued. */
 static bool is_still_allowed(struct client *c, struct reply *out)
 {
@@ -226,10 +241,8 @@ static bool is_still_allowed(struct client *c, struct reply *out)
     bool allowed = true;
     for (uint8_t db = c->db;
          allowed && reader_left(&r) && multi_get_command(reader_blob(&r), &a, &storage);) {
-        const struct command *cmd = command_find(&a, NULL);
-        if (cmd->kind == CMD_IS_EVAL &&
-            user_judge(c->user, cmd, &a, db).kind) /* it may have been: */
-            cmd = command_named(cmd->flags & CMD_WRITE ? "evalsha" : "evalsha_ro");
+        char sha[SHA1_HEX];
+        const struct command *cmd = as_asked(c, db, &a, sha);
         allowed = dispatch_admits(c, db, cmd, &a, out);
         if (cmd->kind == CMD_IS_SELECT) db = (uint8_t)database_named(&a);
     }

@@ -248,7 +248,28 @@ static void get_bulk(struct node *n, struct buf *out)
     buf_printf(out, "%u", RESP_BULK_MAX);
 }
 
+static void get_refusals(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->access.refusals_max);
+}
+
+static bool set_refusals(struct node *n, struct bytes value)
+{
+    int64_t most;
+    if (!bytes_to_i64(value, &most) || most < 0 || most > 10000) return false;
+    n->access.refusals_max = (uint64_t)most;
+    return true;
+}
+
+static void get_channels(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("resetchannels"));
+}
+
 static const struct setting settings[] = {
+    {"acl-pubsub-default", get_channels, NULL},
+    {"acllog-max-len", get_refusals, set_refusals},
     {"appendfsync", get_always, NULL},
     {"appendonly", get_yes, NULL},
     {"begin-timeout-max", get_begin_max, set_begin_max},
@@ -356,12 +377,47 @@ static bool setting_wanted(const struct local *l, const char *name)
     return false;
 }
 
+/* The name of a setting of the program's; NULL: there are not so many. */
+static const char *outer_name(const struct node *n, size_t i)
+{
+    return n->config.settings && i < NODE_SETTINGS_MAX ? n->config.settings->name[i] : NULL;
+}
+
+/* Its place; SIZE_MAX: it is none of those. */
+static size_t outer_find(const struct node *n, struct bytes name)
+{
+    for (size_t i = 0; outer_name(n, i); i++)
+        if (bytes_equal_nocase(name, outer_name(n, i))) return i;
+    return SIZE_MAX;
+}
+
+/* All that are named at once: a certificate and its key change together. */
+static bool outer_set(struct local *l)
+{
+    const struct bytes *value[NODE_SETTINGS_MAX] = {0};
+    char error[512];
+    bool any = false;
+    for (uint32_t i = 2; i < l->a->count; i += 2) {
+        size_t at = outer_find(l->n, l->a->v[i]);
+        if (at != SIZE_MAX) value[at] = &l->a->v[i + 1], any = true;
+    }
+    if (!any || l->n->config.settings->set(l->n->config.ctx, value, error, sizeof error))
+        return true;
+    return reply_errorf(l->out, "ERR CONFIG SET failed - %s", error), false;
+}
+
 static void local_config_get(struct local *l)
 {
     size_t count = 0;
+    for (size_t i = 0; outer_name(l->n, i); i++) count += setting_wanted(l, outer_name(l->n, i));
     for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_wanted(l, settings[i].name);
     for (size_t i = 0; i < KEPT_COUNT; i++) count += setting_wanted(l, kept[i].name);
     reply_map(l->out, count);
+    for (size_t i = 0; outer_name(l->n, i); i++) {
+        if (!setting_wanted(l, outer_name(l->n, i))) continue;
+        reply_bulk_str(l->out, outer_name(l->n, i));
+        reply_bulk_str(l->out, l->n->config.settings->get(l->n->config.ctx, i));
+    }
     for (size_t i = 0; i < SETTING_COUNT; i++) {
         if (!setting_wanted(l, settings[i].name)) continue;
         struct buf value = {0};
@@ -395,7 +451,7 @@ static bool is_already(struct node *n, const struct setting *s, struct bytes val
 
 static bool names_twice(const struct cmd_args *a)
 {
-    if (a->count / 2 > SETTING_COUNT + KEPT_COUNT) return true;
+    if (a->count / 2 > SETTING_COUNT + KEPT_COUNT + NODE_SETTINGS_MAX) return true;
     for (uint32_t i = 2; i < a->count; i += 2)
         for (uint32_t j = 2; j < i; j += 2)
             if (bytes_compare_nocase(a->v[i], a->v[j]) == 0) return true;
@@ -415,6 +471,7 @@ static void local_config_set(struct local *l)
         struct bytes name = l->a->v[i];
         const struct setting *s = setting_find(name);
         int size = (int)(name.size < 64 ? name.size : 64);
+        if (outer_find(l->n, name) != SIZE_MAX) continue;
         if (!s && kept_set(l->n, name, l->a->v[i + 1])) continue;
         if (!s) {
             reply_errorf(l->out,
@@ -442,6 +499,7 @@ static void local_config_set(struct local *l)
             return reply_error(l->out, "ERR set what is the whole cluster's one at a time");
         decreed = i;
     }
+    if (!outer_set(l)) return;
     decreed ? setting_find(l->a->v[decreed])->decree(l, l->a->v[decreed + 1]) : reply_ok(l->out);
 }
 
