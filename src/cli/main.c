@@ -7,11 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 
-/* jemalloc's: by itself it gives what held a value of 8 MiB or more back to the kernel at once, and
- * the next such value pays for each page anew. */
-extern const char *malloc_conf;
-const char *malloc_conf = "oversize_threshold:0";
-
 struct command {
     const char *name;
     int (*run)(int argc, char **argv);

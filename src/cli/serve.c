@@ -97,6 +97,20 @@ static uint64_t resident_now(void)
     return (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
+/* By itself jemalloc gives 8 MiB that are free in a row back to the kernel at once, and the next
+ * large value pays for each page anew. The option does not reach the first arena, which is the
+ * reactor's (findings/jemalloc-oversize-first-arena.sh). And without a thread for it, what
+ * was freed goes back only while more is allocated: an idle node would keep it. */
+const char *malloc_conf = "oversize_threshold:0,max_background_threads:1";
+
+static void allocator_tune(void)
+{
+    size_t never = SIZE_MAX;
+    bool on = true;
+    (void)mallctl("background_thread", NULL, NULL, &on, sizeof on);
+    (void)mallctl("arena.0.oversize_threshold", NULL, NULL, &never, sizeof never);
+}
+
 /* jemalloc keeps what was freed for some seconds. */
 static uint64_t resident(void *ctx, uint64_t enough)
 {
@@ -292,6 +306,7 @@ int server_run(const struct server_options *options)
     sigaction(SIGINT, &act, NULL);
     sigaction(SIGHUP, &act, NULL);
     log_find(&s);
+    allocator_tune();
     signal(SIGPIPE, SIG_IGN);
     int status = guard_begin(&s.guard);
     if (status != EXIT_DONE) return status;

@@ -22,7 +22,7 @@
 #define LOG_GATHER_NS      5000000u   /* log_gathers: a write is slow, */
 #define LOG_GATHER_RECORDS 2u         /* ... and of several records */
 #define LOG_BLOCK_BYTES    (4u << 20) /* a block grows to this, unless one record is larger */
-#define LOG_BLOCK_KEEP     (1u << 20) /* a larger buffer is given back after its write */
+#define LOG_BLOCK_KEEP     (2u << 20) /* a larger buffer is given back after its write */
 #define LOG_IDLE_NS                                                                                \
     5000000u /* idle for so long: prove the last write (docs/FORMAT.md, the window) */
 #define LOG_RETRY_NS     1000000000u /* between attempts to make a segment on a full disk */

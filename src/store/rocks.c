@@ -49,6 +49,7 @@
 #define DELETED_WINDOW  4096u      /* a file with this many keys in a row, */
 #define DELETED_MANY    3072u      /* of which this many are deletions, is merged soon */
 #define CACHE_SPARE     (32u << 20)
+#define ROW_LARGE       (16u << 10)
 #define DAMAGED_MAX     64u
 
 struct engine_rocks {
@@ -452,6 +453,7 @@ struct ingest {
     rocksdb_sstfilewriter_t *writer;
     size_t open_bytes; /* 0: no file is open */
     bool open_system;
+    uint64_t keys, bytes; /* of all files */
     char *error;
 };
 
@@ -495,6 +497,7 @@ static void ingest_key(struct ingest *g, struct bytes key, struct bytes value, b
     if (g->error) return; /* nothing is open: the last finish, or this open, failed */
     g->open_system = system;
     g->open_bytes += key.size + value.size;
+    g->keys++, g->bytes += value.size;
     if (deleted)
         rocksdb_sstfilewriter_delete(g->writer, (const char *)key.data, key.size, &g->error);
     else
@@ -529,12 +532,14 @@ static void ingest_keys(struct ingest *g, struct engine_source *source, struct w
         g->error = w->error;
 }
 
-/* What the disk gives back is what counts: the log lets go of it next. */
+/* What the disk gives back is what counts: the log lets go of it next. Small rows come into the
+ * kernel's cache that way; large ones would only push others out. */
 static void ingest_verify(struct ingest *g)
 {
     char why[300];
     for (size_t i = 0; i < g->count && !g->error; i++)
-        if (!rocks_fs_verify(g->engine->fs, g->file[i], false, 0, why, sizeof why))
+        if (!rocks_fs_verify(g->engine->fs, g->file[i], g->bytes / g->keys >= ROW_LARGE, 0, why,
+                             sizeof why))
             g->error = strdup(why);
 }
 

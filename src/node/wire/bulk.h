@@ -16,7 +16,7 @@
 #include "node/wire/value.h"
 
 #define BULK_FROM  (64u << 10) /* a frame larger than this goes in pieces of as much */
-#define BULK_AHEAD IO_OUT_LOW
+#define BULK_AHEAD (IO_OUT_HIGH - 2 * BULK_FROM)
 
 struct bulk {
     struct list lanes; /* one for each order of which something waits; the first one's turn it is */
