@@ -29,7 +29,7 @@ def watched(nodes, connections, limit=BUDGET * 1.2 * MIB):
         expect(nodes[0].do("PING") == b"PONG")
         slowest = max(slowest, time.monotonic() - began)
         most = max(most, *(n.memory() for n in nodes))
-        expect(most < limit, f"a node of {BUDGET} MiB has {most // MIB} MiB with {opened} clients")
+        expect(most < limit, f"nodes of {BUDGET} MiB have {[n.memory() // MIB for n in nodes]} with {opened} clients")
     return most, slowest
 
 
@@ -89,6 +89,57 @@ def a_node_keeps_its_memory_budget(env):
         s.close()
     until(20, "it serves again", lambda: node.do("SET", "k", b"v" * MIB) == b"OK")
     c.expect_equal_digests()
+
+
+def expect_kept(env, prepare, begin=lambda node: None):
+    """120 clients ask for what prepare(node) gives, and read nothing; the node comes to all of them at once, or with begin(node)."""
+    c = env.cluster(nodes=1, groups=4, log_mib=32)
+    node = c.nodes[0]
+    node.extra = ["--memory", str(BUDGET)]
+    expect(c.up().ask("MSET", "a", b"v" * VALUE, "b", 1) == b"OK")
+    request = encode(prepare(node))
+    open_ones = [asking(node, b"") for _ in range(120)]
+    expect(node.do("PING") == b"PONG")
+    node.pause()
+    for s in open_ones:
+        s.sendall(request)
+    node.resume()
+    expect(node.do("PING") == b"PONG")
+    begin(node)
+    told = {s.recv(4) for s in open_ones}
+    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
+        most = int(status.read().split("VmHWM:")[1].split()[0]) // 1024
+    expect(b"-OOM" in told and most < BUDGET * 1.2, request[:40], told, most, "MiB")
+
+
+@scenario(backends=("uring",))
+def so_do_long_reads_that_come_all_at_once(env):
+    def prepare(node):
+        for _ in range(60):
+            node.do("RPUSH", "list", *[b"v" * 200] * 1000)
+        return "LRANGE", "list", 0, -1
+    expect_kept(env, prepare)
+
+
+@scenario(backends=("uring",))
+def so_do_scans_of_a_snapshot(env):
+    expect_kept(env, lambda node: ("SNAPSHOT", "SCAN", node.do("SNAPSHOT", "CREATE"), "12288-16383", 0, "WITHVALUES"))
+
+
+@scenario(backends=("epoll",))
+def so_do_transactions_over_groups(env):
+    expect_kept(env, lambda node: ("MGET", "a", "b"))
+
+
+@scenario(backends=("epoll",))
+def so_do_reads_that_have_waited_for_one_lock(env):
+    holder = []
+
+    def prepare(node):
+        holder.append(node.conn())
+        expect(holder[0].pipeline([("BEGIN",), ("PERSIST", "a")]) == [b"OK", 0])
+        return "GETEX", "a"
+    expect_kept(env, prepare, lambda node: holder[0].do("ROLLBACK"))
 
 
 if __name__ == "__main__":

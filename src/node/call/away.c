@@ -76,7 +76,7 @@ struct away {
     uint64_t seed;
     size_t room, wanted; /* for the reply, by it */
     /* whoever reads */
-    struct io_work work;
+    struct budget_work job;
     struct view view;
     struct lent lent;
     struct engine_iter *scan;
@@ -247,9 +247,12 @@ static void done(void *ctx)
         room_lacks(r);
         return;
     }
-    if (a->failed || a->view.refused) {
+    if (a->job.starved || a->failed || a->view.refused) {
         buf_clear(&r->reply);
-        if (a->failed)
+        n->stats.refused_memory += a->job.starved;
+        if (a->job.starved)
+            reply_error(&out, TEXT_MEMORY);
+        else if (a->failed)
             seat_reply_failed(&out);
         else
             seat_reply_refused(&out, &a->view, 0);
@@ -307,8 +310,8 @@ void away_look(struct request *r, struct group *g)
     view_init(&a->view);
     a->begun = true;
     a->room = room_now(r);
-    a->work = (struct io_work){.run = run, .done = done, .ctx = a, .asked = true};
+    a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .asked = true};
     r->state = REQUEST_FETCHING;
     g->node->stats.reads_away++;
-    io_work(g->node->io, &a->work);
+    budget_work(g->node, &a->job);
 }

@@ -494,6 +494,7 @@ void request_evaluated(struct request *r)
 {
     struct node *n = r->node;
     if (r->timeline) trace_evaluated(n, r->timeline, r->hold.read_seq ? 0 : r->hold.position);
+    budget_take(n, r->reply.size);
     order_passes(r);
     list_remove(&r->link);
     list_push(&n->remote, &r->link);
@@ -520,7 +521,9 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         request_error(r, TEXT_FULL);
         return ATTEMPT_OVER;
     }
-    if (!(r->command->flags & (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP)) && !budget_left(n)) {
+    bool for_client = !(r->command->flags & (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP)) ||
+                      r->command->kind == CMD_IS_LOCK;
+    if (for_client && !budget_left(n)) {
         n->stats.refused_memory++;
         request_error(r, TEXT_MEMORY);
         return ATTEMPT_OVER;

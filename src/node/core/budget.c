@@ -7,6 +7,7 @@
 #define LOOK_PART  64 /* of the budget, taken since the last look */
 #define KEPT_PART  8  /* of the budget, for requests behind replies that nobody reads */
 #define SPARE_PART 4  /* of the budget, for what has begun when clients are refused */
+#define AT_ONCE    2  /* of budget_work, on each kind of threads */
 
 void budget_set(struct node *n, uint64_t bytes)
 {
@@ -30,4 +31,39 @@ bool budget_left(struct node *n)
         n->memory.at = n->now + LOOK_EVERY;
     }
     return n->memory.seen + n->memory.since < enough;
+}
+
+static void begin_some(struct node *n, bool asked)
+{
+    struct list *l;
+    while (n->memory.running[asked] < AT_ONCE && (l = list_pop(&n->memory.waiting[asked]))) {
+        struct budget_work *w = LIST_OF(l, struct budget_work, link);
+        w->starved = !budget_left(n);
+        n->memory.running[asked]++;
+        io_work(n->io, &w->outer);
+    }
+}
+
+static void work_run(void *ctx)
+{
+    struct budget_work *w = ctx;
+    if (!w->starved) w->work.run(w->work.ctx);
+}
+
+static void work_done(void *ctx)
+{
+    struct budget_work *w = ctx;
+    struct node *n = w->node;
+    bool asked = w->work.asked;
+    w->work.done(w->work.ctx); /* w may be gone */
+    n->memory.running[asked]--;
+    begin_some(n, asked);
+}
+
+void budget_work(struct node *n, struct budget_work *w)
+{
+    w->node = n;
+    w->outer = (struct io_work){work_run, work_done, w, .asked = w->work.asked};
+    list_push(&n->memory.waiting[w->work.asked], &w->link);
+    begin_some(n, w->work.asked);
 }

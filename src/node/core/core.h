@@ -155,8 +155,10 @@ struct node {
     int64_t begin_ms_max; /* BEGIN: the longest TIMEOUT that a client may ask for */
     struct {
         uint64_t seen, since, at; /* resident bytes, what was taken in since, the next look */
-    } memory;                     /* budget.c */
-    struct list traces;           /* TRACE commands under way (trace.c) */
+        struct list waiting[2];   /* budget_work, by io_work.asked */
+        uint32_t running[2];
+    } memory;           /* budget.c */
+    struct list traces; /* TRACE commands under way (trace.c) */
     struct scripts scripts;
     const struct local_row **locals; /* [command_index]: who answers it, if this node does */
     struct scrub *scrub;
@@ -182,6 +184,17 @@ struct node {
 void budget_set(struct node *n, uint64_t bytes);
 void budget_take(struct node *n, size_t bytes); /* much was taken in at once */
 bool budget_left(struct node *n);
+
+/* Work off the reactor that makes a reply of any size. Few run at once, and the budget is asked as
+ * each begins: beyond it `run` is left out, and `done` finds `starved`. */
+struct budget_work {
+    struct io_work work; /* the caller's to fill in */
+    bool starved;
+    struct node *node;
+    struct list link;
+    struct io_work outer;
+};
+void budget_work(struct node *n, struct budget_work *w);
 
 /* ---- time ---- */
 /* The first tick from `at` on: what is due at nearly one time wakes the node once. */

@@ -245,7 +245,7 @@ struct scan {
     struct node *node;
     struct request *r;
     struct snapshot_stream *stream;
-    struct io_work work;
+    struct budget_work job;
     struct scan_options options;
     bool values, dumps, part; /* part: of the value of one key */
     struct dump_part of_value;
@@ -381,18 +381,20 @@ static void scan_done(void *ctx)
     struct scan *s = ctx;
     struct reply out = {&s->r->reply, s->r->version};
     node_begin(s->node);
-    switch (s->result) {
-    case SNAPSHOT_PIECE:
-    case SNAPSHOT_END: put_records(s, &out); break;
-    case SNAPSHOT_E_TOO_LARGE:
+    s->node->stats.refused_memory += s->job.starved;
+    if (s->job.starved)
+        reply_error(&out, TEXT_MEMORY);
+    else if (s->result == SNAPSHOT_PIECE || s->result == SNAPSHOT_END)
+        put_records(s, &out);
+    else if (s->result == SNAPSHOT_E_TOO_LARGE)
         reply_errorf(
             &out,
             "ERR a collection here is larger than %u MiB; scan without WITHVALUES, and read "
             "it in parts",
             SNAPSHOT_VALUE_MAX >> 21);
-        break;
-    default: reply_error(&out, "IOERR the storage engine failed to read; ask another replica");
-    }
+    else
+        reply_error(&out, "IOERR the storage engine failed to read; ask another replica");
+    budget_take(s->node, s->r->reply.size);
     finish(s->r);
     scan_free(s);
 }
@@ -408,8 +410,8 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, const char *e
     }
     s->stream = stream;
     snapshot_select(stream, s->r->db);
-    s->work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
-    io_work(s->node->io, &s->work);
+    s->job.work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
+    budget_work(s->node, &s->job);
 }
 
 /* The options, WITHVALUES and WITHDUMPS apart. */

@@ -125,8 +125,9 @@ static void gather_ask(struct gather *g)
 static void piece_came(void *ctx, struct outcome got)
 {
     struct gather *g = ctx;
-    if (got.type == OUTCOME_STRING) {
+    if (got.type == OUTCOME_STRING && budget_left(g->node)) {
         buf_append_bytes(&g->pairs, got.bytes);
+        budget_take(g->node, got.bytes.size);
         g->piece++;
     } else if (got.type == OUTCOME_NIL) {
         g->at++;
