@@ -36,6 +36,7 @@ end
 
 if $PROGRAM_NAME == __FILE__
   $stdout.sync = true
+  Sidekiq.logger.level = Logger::WARN # Sidekiq 7 says there that it connects
   jobs, pause = Integer(ARGV[1]), Float(ARGV[2]) / 1000
   Dir.mktmpdir do |dir|
     done, log = "#{dir}/done", "#{dir}/log"

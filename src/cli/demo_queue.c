@@ -98,8 +98,9 @@ static FILE *sidekiq_start(struct demo *d, unsigned node)
     snprintf(command, sizeof command, "command -v sidekiq >/dev/null && ruby '%s' %u 500 0", path,
              d->cluster.port + node - 1);
     FILE *it = popen(command, "re");
-    if (!it || fgets(line, sizeof line, it)) return it;
-    (void)pclose(it);
+    while (it && fgets(line, sizeof line, it))
+        if (strcmp(line, "ready\n") == 0) return it;
+    if (it) (void)pclose(it);
     return NULL;
 }
 

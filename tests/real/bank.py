@@ -11,6 +11,7 @@ import time
 
 import redis
 from harness import Crew, Err, expect, until
+from programs import redis_py
 
 TELLERS, AUDITORS, PLACES = 8, 3, 5
 STALL = 9.0  # seconds until all is answered again; an election takes a tenth of that
@@ -88,7 +89,7 @@ class Bank(Crew):
 
     @staticmethod
     def connect(node):
-        return redis.Redis(host=node.host, port=node.port, socket_timeout=PATIENCE, single_connection_client=True)
+        return redis_py(host=node.host, port=node.port, socket_timeout=PATIENCE, single_connection_client=True)
 
     def each(self, rng, do):
         """do(client) again and again, through this node and that; yields 'done', or what the answer, or none, says otherwise."""

@@ -18,6 +18,7 @@ import redis
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Crew, Err, Skip, expect, main, options_parse, outcome, run, scenario, until
+from programs import redis_py
 from network import Network, move_into_a_namespace
 
 CLIENTS = 8
@@ -83,7 +84,7 @@ class History(Crew):
         expect(self.ended(), "a client never got an answer, its own time limit notwithstanding")
 
     def _client(self, node):
-        return redis.Redis(host=node.host, port=node.port, socket_timeout=TIMEOUT, socket_connect_timeout=TIMEOUT, retry_on_timeout=False)
+        return redis_py(host=node.host, port=node.port, socket_timeout=TIMEOUT, socket_connect_timeout=TIMEOUT)
 
     def _run(self, number):
         r = random.Random(self.env.options.seed * 100 + number)

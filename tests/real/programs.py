@@ -6,6 +6,10 @@ import shutil
 import sys
 import tempfile
 
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
 from harness import Skip, run
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -15,6 +19,11 @@ APPLICATIONS = {  # and the key that each uses most; "any": it only publishes
     "bullmq": "bull:jobs:marker", "bullmq-tagged": "{jobs}", "bull": "bull:old:wait", "bee-queue": "bq:jobs:waiting", "node-resque": "resque:queue:b",
     "sidekiq": "queue:default", "celery": "celery", "rq": "rq:queue:a", "django-redis": ":1:lock",
     "socket.io": "any", "socket.io-streams": "socket.io", "nestjs": "any", "graphql": "any"}
+
+
+def redis_py(**words):
+    """A client of redis-py that sends nothing twice: from 6.0 on it does by itself, behind a connection that broke."""
+    return redis.Redis(retry=Retry(NoBackoff(), 0), **words)
 
 
 def tool(name):

@@ -11,6 +11,7 @@ import time
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Err, Skip, expect, free_ports, main, scenario, until
+from programs import redis_py
 
 TRANSFER = """
 local from, to, amount = 'account:' .. ARGV[1], 'account:' .. ARGV[2], tonumber(ARGV[3])
@@ -28,7 +29,7 @@ def redis_py(n):
     except ImportError:
         raise Skip("python3-redis is not installed (tools/deps --test)") from None
     host, port = n.address
-    return redis.Redis(host=host, port=int(port), socket_timeout=15, decode_responses=True)
+    return redis_py(host=host, port=int(port), socket_timeout=15, decode_responses=True)
 
 
 @scenario(limit=90)

@@ -11,7 +11,7 @@ import time
 sys.dont_write_bytecode = True  # the source tree stays as it is
 import redis
 from harness import Conn, Err, die_with_parent, expect, free_ports, main, run, scenario, until
-from programs import tool
+from programs import redis_py, tool
 
 TAGGED = [f"{{t}}k{i}" for i in range(4)]
 SHOWN = 12  # of a failing dialogue
@@ -318,7 +318,7 @@ def counters_that_watch(env, c, keys):
             what[0] += 1
 
     def count(i):
-        r = redis.Redis(port=c.nodes[i % 3].port, socket_timeout=15)
+        r = redis_py(port=c.nodes[i % 3].port, socket_timeout=15)
         while not stop.is_set():
             try:
                 with r.pipeline(transaction=True) as p:

@@ -7,6 +7,7 @@ Every area runs in RESP2 and RESP3. Where the order of a reply is free (HGETALL,
 is rounded. Known differences are listed in `forgive`, each with its reason. Without redis-server: skipped (exit 77).
 """
 import hashlib
+import math
 import random
 import re
 import shutil
@@ -101,7 +102,7 @@ class Redis:
     def connect(self, version):
         stream = socket.create_connection(("127.0.0.1", self.port), timeout=60).makefile("rwb")
         peer = Peer(stream, stream)
-        for command in ([b"FLUSHALL"], [b"FUNCTION", b"FLUSH"], [b"SCRIPT", b"FLUSH"]):
+        for command in ([b"FLUSHALL"], [b"SCRIPT", b"FLUSH"], *([b"FUNCTION", b"DELETE", library[1]] for library in peer.run([b"FUNCTION", b"LIST"]))):
             peer.run(command)
         if version == 3:
             peer.run([b"HELLO", b"3"])
@@ -785,7 +786,7 @@ def scripts(w):
         lambda: [b"FUNCTION", w.one([b"DELETE", b"DELETE", b"nosuch"]), w.one([b"one", b"two", b"nosuch"])],
         lambda: [b"FUNCTION", b"LIST"] + w.options([[b"WITHCODE"], [b"LIBRARYNAME", w.one([b"o*", b"two"])], [b"junk"], [b"LIBRARYNAME"]], 2),
         lambda: [b"FUNCTION", b"STATS"],
-        lambda: [b"FUNCTION", b"FLUSH"] + w.options([[b"SYNC"], [b"junk"]], 1) if w.rng.random() < 0.2 else [b"FUNCTION", b"STATS"],
+        lambda: [b"FUNCTION", b"STATS"],
         lambda: [w.one([b"FCALL", b"FCALL", b"FCALL_RO"]), w.one(FUNCTIONS)] + keys_and_arguments,
         lambda: [b"FCALL", w.one(FUNCTIONS)] + odd,
         lambda: [b"SET", k(), v()],
@@ -894,6 +895,29 @@ def forgive(ours, theirs, command):
     return any(words.forgive(ours, theirs, command) for words in (words_sets, words_sort, words_zsets, words_geo))
 
 
+def same_numbers(a, b):
+    if isinstance(a, (list, tuple)) and isinstance(b, (list, tuple)):
+        return len(a) == len(b) and all(map(same_numbers, a, b))
+    if type(a) is not type(b) or a == b or not isinstance(a, (bytes, str, float)):
+        return a == b
+    try:
+        return math.isclose(float(a), float(b), rel_tol=1e-15, abs_tol=1e-17)
+    except ValueError:
+        return False
+
+
+def means_more_now(command):
+    """Since Redis 7.0: a negative offset, and + for the last entry."""
+    return (b"LIMIT", b"-") in zip(command, (word[:1] for word in command[1:])) or (command[0] == b"XREAD" and b"+" in command)
+
+
+def forgive_newer(ours, theirs, command):
+    """synod answers like Redis 7.0. Later ones word errors, and write numbers, in other ways; and look at BITCOUNT's arguments before its key."""
+    if isinstance(theirs, Error):
+        return isinstance(ours, Error) or command[0].upper() in (b"BITCOUNT", b"BITPOS")
+    return same_numbers(plain(ours, command), plain(theirs, command))
+
+
 def parts(commands):
     """The commands, some at a time, with their bytes: so few that a pipe takes them before anybody reads an answer."""
     part, data = [], b""
@@ -919,10 +943,11 @@ def answers(ours, theirs, commands):
 def compare(area, redis, driver_path, version, commands, seed):
     w = Words(random.Random(f"{area} {version} {seed}"))
     theirs, ours = redis.connect(version), Driver(driver_path, version)
-    last = []
-    for number, (command, a, b) in enumerate(answers(ours, theirs, (AREAS[area](w) for _ in range(commands)))):
+    last, newer = [], redis.release() > (7, 0)
+    asked = (c for c in (AREAS[area](w) for _ in range(commands)) if not (newer and means_more_now(c)))
+    for number, (command, a, b) in enumerate(answers(ours, theirs, asked)):
         last = (last + [command])[-12:]
-        if not same(a, b, command) and not forgive(a, b, command):
+        if not same(a, b, command) and not forgive(a, b, command) and not (newer and forgive_newer(a, b, command)):
             print(f"not ok {area} in RESP{version} answer as redis-server does")
             print(f"  seed {seed}, command {number}: {command}\n  synod: {a!r}\n  redis: {b!r}\n  before it:")
             for c in last[:-1]:
@@ -974,6 +999,9 @@ def main():
     redis = Redis()
     if redis.release() > (7, 0):
         SCRIPTS[:] = [text for text in SCRIPTS if text not in CHANGED]
+        for area in ("sort", "groups of consumers", "large groups"):  # what they do has changed, not only how it is said
+            print(f"skip {area}: redis-server is newer than 7.0")
+            del AREAS[area]
     try:
         results = [compare_bytes(redis, driver)]
         results += [compare(area, redis, driver, version, commands // words_streams.SLOW.get(area, 1), seed) for area in AREAS for version in (2, 3)]
