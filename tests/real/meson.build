@@ -58,8 +58,8 @@ if is_variable('synod')
     hiredis_client = executable('hiredis-client', '../clients/hiredis_client.c', dependencies: [hiredis])
     real_tests += {'clients': real_tests['clients'] + ['--hiredis', hiredis_client]}
   endif
-  # They mostly wait, so as many run at once as there are cores; but some expect an answer sooner than a busy machine may give it.
-  alone = ['bad_days', 'partitions']
+  # They wait much, so several run at once; but some expect an answer sooner than a busy machine may give it.
+  alone = ['bad_days', 'memory', 'partitions']
   longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_deaths', 'jobs_days', 'job_cli', 'clients',
     'tls', 'witness', 'apps', 'jobs_hostile'] # are begun first
   foreach name, more : real_tests
