@@ -718,6 +718,12 @@ static bool due_each(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
+static bool stop_at_first(void *ctx, struct bytes key, struct bytes value)
+{
+    (void)ctx, (void)key, (void)value;
+    return false;
+}
+
 /* 1: more are due in the slot; 0: no more; -1: missed; -2: the engine failed. */
 static int expire_slot(struct shard *s, struct view *v, uint16_t slot,
                        bool (*touch)(void *ctx, struct view *, struct bytes row), void *ctx,
@@ -730,7 +736,13 @@ static int expire_slot(struct shard *s, struct view *v, uint16_t slot,
     evaluation_begin(s, v, &source, wall_ms, random);
     d.now = (uint64_t)v->now_ms;
     uint8_t last = v->mixed ? KEYS_DB_DUE : KEYS_FIELDS;
-    for (uint8_t kind = KEYS_EXPIRY; kind <= last; kind++) {
+    /* A new leader knows of no slot, and most have nothing of any kind: one seek says so. */
+    keys_kind(&lo, slot, KEYS_EXPIRY);
+    keys_kind(&hi, slot, last + 1);
+    bool any =
+        s->expiry_hint[slot - s->slot_lo] ||
+        view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, stop_at_first, NULL) == VIEW_FOUND;
+    for (uint8_t kind = KEYS_EXPIRY; any && kind <= last; kind++) {
         keys_kind(&lo, slot, kind);
         keys_kind(&hi, slot, kind + 1);
         (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, due_each, &d);
