@@ -61,7 +61,7 @@ test('node_wide', executable('test_wide', 'test_wide.c', 'node_asks.c', 'cluster
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 
 test('node_pops', executable('pop_explorer', 'pop_explorer.c', 'cluster.c', planted, include_directories: test_inc,
-  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'explorer', timeout: 600)
+  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'explorer', timeout: 600, priority: 1)
 
 test('node_track', executable('test_track', 'test_track.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)

@@ -1,7 +1,7 @@
 /* A node that stops, and its clients. */
 #include "cluster.h"
 
-static void stop(struct cluster *c, uint32_t node, struct client *busy)
+static void stop_node(struct cluster *c, uint32_t node, struct client *busy)
 {
     for (int ms = 0;; ms++) {
         assert_true(ms < 5000);
@@ -43,7 +43,7 @@ TEST(only_who_asked_and_has_nothing_to_lose_is_told_to_move)
                               mover(&c, "CLIENT MAINT_NOTIFICATIONS OFF"),
                               plain};
     client_says(plain, "CLIENT MAINT_NOTIFICATIONS ON", "-ERR notifications are pushed");
-    stop(&c, 0, NULL);
+    stop_node(&c, 0, NULL);
     assert_true(has(moves, "*>4\r\n$6\r\nMOVING\r\n:*\r\n:2\r\n$*:*"));
     for (size_t i = 0; i < sizeof stays / sizeof *stays; i++)
         assert_false(stays[i]->conn || has(stays[i], "*MOVING*"));
@@ -60,7 +60,7 @@ TEST(all_that_a_stopping_node_has_done_it_has_answered)
         struct client *k = client_open(&c, node), *waits = client_open(&c, node);
         client_say(waits, "BLPOP q 0");
         for (int i = 0; i < 20; i++) client_say(k, "INCR a"), cluster_run(&c, 1);
-        stop(&c, node, k);
+        stop_node(&c, node, k);
         int answered = 0;
         for (size_t i = 0; i < k->got.size; i++) answered += k->got.data[i] == ':';
         assert_false(answered < 15 || has(k, "*-*") || waits->conn || waits->got.size);
