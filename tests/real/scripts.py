@@ -23,7 +23,7 @@ return has - amount
 """
 
 
-def redis_py(n):
+def client_of(n):
     try:
         import redis
     except ImportError:
@@ -35,7 +35,7 @@ def redis_py(n):
 @scenario(limit=90)
 def redis_py_registers_scripts(env):
     c = env.cluster(groups=8).up()
-    clients = [redis_py(n) for n in c.nodes]
+    clients = [client_of(n) for n in c.nodes]
     incr = clients[0].register_script("return redis.call('INCRBY', KEYS[1], ARGV[1])")
     expect(incr(keys=["a"], args=[5]) == 5)
     for k in clients:  # the others never saw it; redis-py loads it where it is told NOSCRIPT
@@ -57,7 +57,7 @@ def redis_py_registers_scripts(env):
         expect("POOR" in str(error) or "not enough" in str(error), error)
     c.restart_all()
     c.wait_ready()
-    expect(redis_py(c.nodes[1]).evalsha(incr.sha, 1, "a", 1) == 7, "what was loaded is there after a restart")
+    expect(client_of(c.nodes[1]).evalsha(incr.sha, 1, "a", 1) == 7, "what was loaded is there after a restart")
 
 
 @scenario(limit=90)
@@ -120,7 +120,7 @@ def libraries_move_to_redis_and_back(env):
     with tempfile.TemporaryDirectory() as directory:
         server = subprocess.Popen(["redis-server", "--port", str(port), "--save", "", "--dir", directory], stdout=subprocess.DEVNULL)
         try:
-            r = redis_py(type("At", (), {"address": ("127.0.0.1", port)}))
+            r = client_of(type("At", (), {"address": ("127.0.0.1", port)}))
             r.connection_pool.connection_kwargs["decode_responses"] = False
             until(10, "redis-server answers", lambda: answers(r))
             code = b"#!lua name=lib\nredis.register_function('f', function() return '" + b"x" * 5000 + b"' end)"
