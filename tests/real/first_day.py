@@ -5,7 +5,7 @@ import signal
 import sys
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Closed, Err, expect, main, scenario, until
+from harness import Closed, Err, expect, main, run, scenario, until
 
 
 @scenario(backends=("epoll",))
@@ -48,6 +48,14 @@ def a_shutdown_ends_the_node_and_answers_nothing(env):
         except Closed:
             pass
     expect(n.ended() == 0, "its exit status")
+
+
+@scenario(backends=("epoll",))
+def a_second_cluster_at_the_same_ports_is_not_said_to_be_up(env):
+    port, home = env.cluster().up().nodes[0].port, env.dir + "/second"
+    env.cleanup(lambda: run([env.synod, "cluster", "down", "--dir", home]))
+    done = run([env.synod, "cluster", "up", "--dir", home, "--port", str(port)])
+    expect(done.returncode == 1 and "in use" in done.stderr, done)
 
 
 if __name__ == "__main__":
