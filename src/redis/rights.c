@@ -25,7 +25,7 @@ static bool has_channel(const struct selector *s, struct bytes name, bool patter
     return s->all_channels;
 }
 
-bool selector_has_first(const struct selector *s, const struct command *c, struct bytes word)
+static bool has_first(const struct selector *s, const struct command *c, struct bytes word)
 {
     size_t index = command_index(c);
     for (struct reader r = reader_of(buf_bytes(&s->firsts)); reader_left(&r);) {
@@ -65,8 +65,7 @@ static struct denial judge(const struct selector *s, const struct command *c,
                            const struct cmd_args *a, uint8_t db)
 {
     size_t index = command_index(c);
-    if (!(s->commands[index / 64] >> index % 64 & 1) &&
-        !(a->count > 1 && selector_has_first(s, c, a->v[1])))
+    if (!(s->commands[index / 64] >> index % 64 & 1) && !(a->count > 1 && has_first(s, c, a->v[1])))
         return (struct denial){DENIED_COMMAND, c};
     if (c->kind == CMD_IS_IDEMPOTENT) return (struct denial){0}; /* the rest is another command */
     if (~s->databases &&

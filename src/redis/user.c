@@ -40,16 +40,22 @@ struct grant {
     bool allowed;
 };
 
+/* word NULL: all of that command. */
+static void forget_first(struct buf *firsts, size_t index, const char *word)
+{
+    for (struct reader r = reader_of(buf_bytes(firsts)); reader_left(&r);) {
+        const uint8_t *at = r.at;
+        bool its = reader_u16(&r) == index;
+        struct bytes first = reader_blob(&r);
+        if (its && (!word || bytes_equal(first, bytes_str(word)))) take_out(firsts, at, &r);
+    }
+}
+
 static void grant_row(const struct grant *g, size_t index)
 {
     uint64_t *word = &g->to->commands[index / 64], bit = 1ull << index % 64;
     *word = g->allowed ? *word | bit : *word & ~bit;
-    for (struct reader r = reader_of(buf_bytes(&g->to->firsts)); reader_left(&r);) {
-        const uint8_t *at = r.at;
-        bool its = reader_u16(&r) == index;
-        (void)reader_blob(&r);
-        if (its) take_out(&g->to->firsts, at, &r);
-    }
+    forget_first(&g->to->firsts, index, NULL);
 }
 
 static void grant_command(void *ctx, const struct command *c)
@@ -70,16 +76,18 @@ static void remember(struct buf *rules, struct bytes rule)
     buf_blob(rules, rule);
 }
 
-/* Redis 7 has it, and so rules that were written for that may name it. */
-static bool is_of_redis_alone(const char *name)
+/* Redis 7 has it, and so rules that were written for that may name it. There DEBUG is allowed by
+ * any first argument; to forbid one that is mistyped must stay an error. */
+static bool is_of_redis_alone(const char *rule)
 {
     static const char *const names[] = {
-        "debug|?*",       "failover",     "latency|graph", "memory|malloc-stats",
+        "+debug|?*",      "failover",     "latency|graph", "memory|malloc-stats",
         "memory|purge",   "migrate",      "module",        "module|?*",
         "pfselftest",     "psync",        "replconf",      "replicaof",
         "restore-asking", "script|debug", "slaveof",       "sync"};
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (bytes_glob(bytes_str(names[i]), bytes_str(name), false)) return true;
+        if (bytes_glob(bytes_str(names[i]), bytes_str(rule + (*names[i] != '+')), false))
+            return true;
     return false;
 }
 
@@ -94,7 +102,7 @@ static const char *grant_first(const struct grant *g, char *name)
     if (!c || c->flags & CMD_CONTAINER) return UNKNOWN;
     if (c->parent) return "Allowing first-arg of a subcommand is not supported";
     struct buf *firsts = &g->to->firsts;
-    if (selector_has_first(g->to, c, bytes_str(bar + 1))) return NULL;
+    forget_first(firsts, command_index(c), bar + 1); /* they are in the order of the rules */
     buf_u16(firsts, (uint16_t)command_index(c));
     return buf_blob(firsts, bytes_str(bar + 1)), NULL;
 }
@@ -119,7 +127,7 @@ static const char *apply_commands(struct selector *s, struct users *among, struc
     } else if (c) {
         grant_command(&g, c);
     } else {
-        const char *wrong = is_of_redis_alone(text + 1) ? NULL : grant_first(&g, text + 1);
+        const char *wrong = is_of_redis_alone(text) ? NULL : grant_first(&g, text + 1);
         if (wrong) return wrong;
         s->new_rules = true;
     }

@@ -71,7 +71,6 @@ struct denial {
 /* Of a command whose arity fits, asked in database `db`. */
 struct denial user_judge(const struct user *u, const struct command *c, const struct cmd_args *a,
                          uint8_t db);
-bool selector_has_first(const struct selector *s, const struct command *c, struct bytes word);
 /* For keys that a command comes upon. u NULL: anybody. Any thread. */
 bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
 bool user_same_rights(const struct user *a, const struct user *b);

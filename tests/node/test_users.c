@@ -168,8 +168,8 @@ TEST(a_command_may_be_allowed_with_one_first_argument)
     client_say(k, "MULTI\r\nEVALSHA %s 0\r\nFCALL f 0\r\nEXEC", one);
     client_expect(k, OK QUEUED QUEUED "*2\r\n:1\r\n:2\r\n");
     begins(admin, "ACL SETUSER ann -@string", OK), begins(k, "GET a", "-NOPERM");
-    const char *wrong[] = {"-get|a",         "+get|",         "+get|a|b",
-                           "+config|nosuch", "+config|get|a", "+no|a"};
+    const char *wrong[] = {"-get|a",        "+get|", "+get|a|b",   "+config|nosuch",
+                           "+config|get|a", "+no|a", "-debug|slep"};
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
         char line[64];
         snprintf(line, sizeof line, "ACL SETUSER ann %s", wrong[i]);
@@ -183,10 +183,10 @@ TEST(rules_that_were_written_for_redis_are_taken)
     struct cluster c;
     struct buf storage = {0};
     struct client *admin =
-                      with_ann(&c, "%R~a +bitfield +psync -debug|segfault +memory|doctor +memory"),
+                      with_ann(&c, "%R~a +bitfield +psync +debug|segfault +memory|doctor +memory"),
                   *k = ann(&c, 1);
     client_say(admin, "ACL GETUSER ann");
-    assert_true(bytes_glob(BYTES("*\n-@all +bitfield +psync -debug|segfault +memory\r*"),
+    assert_true(bytes_glob(BYTES("*\n-@all +bitfield +psync +debug|segfault +memory\r*"),
                            client_reply(admin, &storage), false));
     begins(k, "BITFIELD a GET u8 0", "*1\r\n:49");
     begins(k, "BITFIELD a GET u8 0 SET u8 0 1", "-NOPERM");
@@ -199,6 +199,15 @@ TEST(rules_that_were_written_for_redis_are_taken)
     begins(k, "HELLO 2 AUTH default x nosuch", "-ERR"), begins(k, "GET a", "-NOPERM");
     begins(k, "HELLO 2 AUTH ann wrong AUTH default x", "*"), begins(k, "GET a", "$1");
     buf_deinit(&storage);
+    cluster_deinit(&c);
+}
+
+TEST(a_token_is_the_same_once_its_user_is_audited)
+{
+    struct cluster c;
+    struct client *admin = with_ann(&c, "~* &* +@all"), *k = ann(&c, 1);
+    begins(k, "IDEMPOTENT t INCR a", ":2"), begins(admin, "ACL SETUSER ann audit=all", OK);
+    begins(k, "IDEMPOTENT t INCR a", ":2");
     cluster_deinit(&c);
 }
 

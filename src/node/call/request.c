@@ -510,6 +510,14 @@ static enum attempt goes_away(struct request *r, struct group *g)
     return ATTEMPT_WAITS;
 }
 
+/* Of what nodes ask each other only a LOCK that is answered by rows: an empty one keeps a
+ * transaction alive. */
+static bool heeds_budget(const struct request *r)
+{
+    if (r->command->kind == CMD_IS_LOCK) return r->args.v[5].size || r->args.v[9].size;
+    return !(r->command->flags & (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP));
+}
+
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -521,9 +529,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         request_error(r, TEXT_FULL);
         return ATTEMPT_OVER;
     }
-    bool for_client = !(r->command->flags & (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP)) ||
-                      r->command->kind == CMD_IS_LOCK;
-    if (for_client && !budget_left(n)) {
+    if (heeds_budget(r) && !budget_left(n)) {
         n->stats.refused_memory++;
         request_error(r, TEXT_MEMORY);
         return ATTEMPT_OVER;

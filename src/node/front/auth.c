@@ -176,7 +176,7 @@ static void denied(void *ctx, const struct user *u, const struct denial *d, cons
     struct node *n = ctx;
     struct client *c = n->access.asker;
     const struct command *last = c ? c->last_command : NULL;
-    if (c) c->last_command = d->command; /* for the line about it */
+    if (c && !last) c->last_command = d->command; /* for the line about it */
     acl_note(n, c, bytes_str(u->name), d, context);
     if (c) c->last_command = last;
     if (c && d->command->kind == CMD_IS_SELECT) c->closing = true; /* as client_may_select */
