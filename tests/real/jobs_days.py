@@ -182,15 +182,16 @@ def jobs_end_well_whoever_dies_and_when(env):
     c, jobs = begun(env)
     total = 0
     for turn in range(env.seconds(1, 20)):
-        twins = {}
+        twins, killed = {}, 0
         for i, state in enumerate(("map", "reduce", "committing")):
             twins[f"{turn}-{i}"] = slow(jobs, f"{turn}-{i}", state)
         while any(jobs.state(name) not in ENDED for name in twins):
             time.sleep(env.rng.random() * 0.8)
             victim = env.rng.choice(c.nodes[:2])
-            if env.rng.random() < 0.3:
+            if env.rng.random() < 0.3 and killed < 4:  # the fifth failure of one task fails its job
                 for pid in workers(victim)[:1]:
                     kill_worker(pid)
+                    killed += 1
                 continue
             victim.kill()
             time.sleep(env.rng.random() * 0.5)
