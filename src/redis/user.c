@@ -38,30 +38,39 @@ bool user_next_word(struct bytes *text, struct bytes *word)
 struct grant {
     struct selector *to;
     bool allowed;
+    uint64_t rows[USER_COMMANDS / 64]; /* that the rule is about */
 };
 
-/* word NULL: all of that command. */
-static void forget_first(struct buf *firsts, size_t index, const char *word)
+static void mark_row(struct grant *g, size_t index)
 {
+    g->rows[index / 64] |= 1ull << index % 64;
+}
+
+/* Of its rows; word NULL: all that they have. */
+static void forget_firsts(const struct grant *g, const char *word)
+{
+    struct buf *firsts = &g->to->firsts;
     for (struct reader r = reader_of(buf_bytes(firsts)); reader_left(&r);) {
         const uint8_t *at = r.at;
-        bool its = reader_u16(&r) == index;
+        uint16_t index = reader_u16(&r);
+        bool its = g->rows[index / 64] >> index % 64 & 1;
         struct bytes first = reader_blob(&r);
         if (its && (!word || bytes_equal(first, bytes_str(word)))) take_out(firsts, at, &r);
     }
 }
 
-static void grant_row(const struct grant *g, size_t index)
+static void grant_rows(const struct grant *g)
 {
-    uint64_t *word = &g->to->commands[index / 64], bit = 1ull << index % 64;
-    *word = g->allowed ? *word | bit : *word & ~bit;
-    forget_first(&g->to->firsts, index, NULL);
+    uint64_t *have = g->to->commands;
+    for (size_t i = 0; i < USER_COMMANDS / 64; i++)
+        have[i] = g->allowed ? have[i] | g->rows[i] : have[i] & ~g->rows[i];
+    forget_firsts(g, NULL);
 }
 
-static void grant_command(void *ctx, const struct command *c)
+static void mark_command(void *ctx, const struct command *c)
 {
-    grant_row(ctx, command_index(c));
-    (void)command_children(c, grant_command, ctx);
+    mark_row(ctx, command_index(c));
+    (void)command_children(c, mark_command, ctx);
 }
 
 /* An earlier rule about the same, or a part of it, says nothing any more. */
@@ -92,7 +101,7 @@ static bool is_of_redis_alone(const char *rule)
 }
 
 /* +select|0, +fcall|name */
-static const char *grant_first(const struct grant *g, char *name)
+static const char *grant_first(struct grant *g, char *name)
 {
     char *bar = strrchr(name, '|');
     if (!bar || !bar[1] || !g->allowed) return UNKNOWN;
@@ -102,7 +111,8 @@ static const char *grant_first(const struct grant *g, char *name)
     if (!c || c->flags & CMD_CONTAINER) return UNKNOWN;
     if (c->parent) return "Allowing first-arg of a subcommand is not supported";
     struct buf *firsts = &g->to->firsts;
-    forget_first(firsts, command_index(c), bar + 1); /* they are in the order of the rules */
+    mark_row(g, command_index(c));
+    forget_firsts(g, bar + 1); /* they are in the order of the rules */
     buf_u16(firsts, (uint16_t)command_index(c));
     return buf_blob(firsts, bytes_str(bar + 1)), NULL;
 }
@@ -123,9 +133,11 @@ static const char *apply_commands(struct selector *s, struct users *among, struc
     if (category >= 0) {
         const uint32_t *in = users_categories(among);
         for (size_t i = 0, rows = command_rows(); i < rows; i++)
-            if (in[i] >> category & 1) grant_row(&g, i);
+            if (in[i] >> category & 1) mark_row(&g, i);
+        grant_rows(&g);
     } else if (c) {
-        grant_command(&g, c);
+        mark_command(&g, c);
+        grant_rows(&g);
     } else {
         const char *wrong = is_of_redis_alone(text) ? NULL : grant_first(&g, text + 1);
         if (wrong) return wrong;
