@@ -87,8 +87,6 @@ static void audit_write(struct guard *g)
 
 enum { CERT, KEY, PASSWORD, CA, CRL, PROTOCOLS, CIPHERS, SUITES, CERTS, PREFERS, TLS_SETTINGS };
 
-static const char *const certs_words[] = {"no", "yes", "optional"}; /* enum host_certs */
-
 static const char **tls_text(struct host_tls *t, size_t i)
 {
     const char **text[] = {&t->cert_file, &t->key_file,  &t->key_password, &t->ca_file,
@@ -102,7 +100,7 @@ static const char *tls_change(struct host_tls *t, char *const *to)
     for (size_t i = 0; i < CERTS; i++)
         if (to[i]) *tls_text(t, i) = *to[i] || i <= KEY ? to[i] : NULL;
     if (to[CERTS]) t->client_certs = HOST_CERTS_NO;
-    while (to[CERTS] && strcasecmp(to[CERTS], certs_words[t->client_certs]) != 0)
+    while (to[CERTS] && strcasecmp(to[CERTS], server_certs_words[t->client_certs]) != 0)
         if (t->client_certs++ == HOST_CERTS_OPTIONAL)
             return "tls-auth-clients is yes, no or optional";
     if (to[PREFERS]) t->clients_choose = strcasecmp(to[PREFERS], "yes") != 0;
@@ -127,7 +125,7 @@ static const char *tls_get(void *ctx, size_t i)
     struct guard *g = ctx;
     struct host_tls t = g->options->tls;
     (void)tls_change(&t, g->tls);
-    if (i == CERTS) return certs_words[t.client_certs];
+    if (i == CERTS) return server_certs_words[t.client_certs];
     if (i == PREFERS) return t.clients_choose ? "no" : "yes";
     return i != PASSWORD && *tls_text(&t, i) ? *tls_text(&t, i) : "";
 }

@@ -96,7 +96,7 @@ static int server_options_finish(struct server_options *o, const char *command, 
     return EXIT_DONE;
 }
 
-static const char *const certs_words[] = {"no", "yes", "optional", NULL};
+const char *const server_certs_words[] = {"no", "yes", "optional", NULL};
 static const char *const names_words[] = {"off", "CN", NULL};
 
 struct tls_choices {
@@ -161,7 +161,7 @@ static void add_guard_options(struct buf *all, struct server_options *o, struct 
          .help = "of TLS 1.3 (OpenSSL's)"},
         {"tls-prefer-server-ciphers", OPTION_CHOICE, &tls->prefers, .words = no_yes,
          .value = "yes|no", .help = "their order counts, not the client's (yes)"},
-        {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .words = certs_words, .value = "V",
+        {"tls-auth-clients", OPTION_CHOICE, &tls->certs, .words = server_certs_words, .value = "V",
          .help = "yes, no or optional: clients show a certificate (no)"},
         {"tls-auth-clients-user", OPTION_CHOICE, &tls->names, .words = names_words, .value = "V",
          .help = "CN: its common name is the user; or off (off)"},
@@ -172,13 +172,57 @@ static void add_guard_options(struct buf *all, struct server_options *o, struct 
     buf_append(all, table, sizeof table);
 }
 
+struct tuning {
+    uint64_t memory, log_segment, databases;
+    int io, read_mode, redirect, log_level;
+};
+
+/* Appends the options of how a node works, whatever its place in the cluster. */
+static void add_tuning_options(struct buf *all, struct server_options *o, struct tuning *t)
+{
+    const struct option table[] = {
+        {"memory", OPTION_NUMBER, &t->memory, SERVER_MEMORY_MIN >> 20, 1u << 24, .value = "MIB",
+         .help =
+             "beyond it clients are refused; a quarter caches the store (half of the machine's)"},
+        {"log-segment", OPTION_NUMBER, &t->log_segment, 8, 1024, .value = "MIB",
+         .help = "a file of the log; a command writes 3/4 of one at most (64)"},
+        {"databases", OPTION_NUMBER, &t->databases, 1, KEYS_DATABASES, .value = "N",
+         .help = "how many SELECT knows; the same on all nodes (16)"},
+        {"io", OPTION_CHOICE, &t->io, .words = io_words, .value = "auto|uring|epoll",
+         .help = "how to do I/O (auto)"},
+        {"read-mode", OPTION_CHOICE, &t->read_mode, .words = read_mode_words,
+         .value = "lease|quorum", .help = "quorum trusts no clock (lease)"},
+        {"redirect", OPTION_CHOICE, &t->redirect, .words = redirect_words, .value = "forward|moved",
+         .help = "a key that is led elsewhere (forward)"},
+        {"log-level", OPTION_CHOICE, &t->log_level, .words = log_level_words, .value = "L",
+         .help = "error, warn, info or debug (info)"},
+        {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
+         .help = "for tests: plant a fault in this node's disk"},
+        {"config", OPTION_CONFIG, .value = "FILE", .help = "lines 'name value', by these names"},
+    };
+    buf_append(all, table, sizeof table);
+}
+
+static void tuning_settle(struct server_options *o, const struct tuning *t)
+{
+    o->databases = (uint8_t)t->databases;
+    o->memory = t->memory << 20;
+    o->log_segment = t->log_segment << 20;
+    o->io = (enum server_io)t->io;
+    o->read_mode = (enum server_read_mode)t->read_mode;
+    o->log_level = (enum server_log_level)t->log_level;
+    o->redirect = t->redirect == 1;
+}
+
 int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
 {
     *o = (struct server_options){.listen = "127.0.0.1:6379", .zone = "default"};
-    int io = SERVER_IO_AUTO, read_mode = SERVER_READ_LEASE, log_level = SERVER_LOG_INFO,
-        redirect = 0, protected_mode = 1;
-    uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300, memory = 0, log_segment = 64,
-             databases = 0;
+    int protected_mode = 1;
+    uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300;
+    struct tuning tuning = {.log_segment = 64,
+                            .io = SERVER_IO_AUTO,
+                            .read_mode = SERVER_READ_LEASE,
+                            .log_level = SERVER_LOG_INFO};
     const char *found = NULL;
     struct tls_choices tls = {.prefers = 1};
     char announce[OPTION_ADDRESS_MAX] = "";
@@ -215,26 +259,9 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
          .help = "how much of the data it takes, when it joins; 100 is one share (100)"},
         {"grace", OPTION_NUMBER, &grace, 1, 86400, .value = "S",
          .help = "at founding: a node silent for S seconds is replaced (300)"},
-        {"memory", OPTION_NUMBER, &memory, SERVER_MEMORY_MIN >> 20, 1u << 24, .value = "MIB",
-         .help =
-             "beyond it clients are refused; a quarter caches the store (half of the machine's)"},
-        {"log-segment", OPTION_NUMBER, &log_segment, 8, 1024, .value = "MIB",
-         .help = "a file of the log; a command writes 3/4 of one at most (64)"},
-        {"databases", OPTION_NUMBER, &databases, 1, KEYS_DATABASES, .value = "N",
-         .help = "how many SELECT knows; the same on all nodes (16)"},
-        {"io", OPTION_CHOICE, &io, .words = io_words, .value = "auto|uring|epoll",
-         .help = "how to do I/O (auto)"},
-        {"read-mode", OPTION_CHOICE, &read_mode, .words = read_mode_words, .value = "lease|quorum",
-         .help = "quorum trusts no clock (lease)"},
-        {"redirect", OPTION_CHOICE, &redirect, .words = redirect_words, .value = "forward|moved",
-         .help = "a key that is led elsewhere (forward)"},
-        {"log-level", OPTION_CHOICE, &log_level, .words = log_level_words, .value = "L",
-         .help = "error, warn, info or debug (info)"},
-        {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
-         .help = "for tests: plant a fault in this node's disk"},
-        {"config", OPTION_CONFIG, .value = "FILE", .help = "lines 'name value', by these names"},
     };
     struct buf all = buf_copy(bytes_of(table, sizeof table));
+    add_tuning_options(&all, o, &tuning);
     add_guard_options(&all, o, &tls, &protected_mode);
     int status = options_parse(&(struct options){usage, (void *)all.data}, argc, argv, NULL, text);
     buf_deinit(&all);
@@ -243,15 +270,9 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
 
     strcpy(o->bind_http, o->http);
     o->groups = (unsigned)groups;
-    o->databases = (uint8_t)databases;
     o->capacity = (unsigned)capacity;
     o->grace_s = (unsigned)grace;
-    o->memory = memory << 20;
-    o->log_segment = log_segment << 20;
-    o->io = (enum server_io)io;
-    o->read_mode = (enum server_read_mode)read_mode;
-    o->log_level = (enum server_log_level)log_level;
-    o->redirect = redirect == 1;
+    tuning_settle(o, &tuning);
     o->protected_mode = protected_mode;
     return server_options_finish(o, argv[0], found, announce, replicas);
 }

@@ -16,6 +16,8 @@ enum server_io { SERVER_IO_AUTO, SERVER_IO_URING, SERVER_IO_EPOLL };
 enum server_read_mode { SERVER_READ_LEASE, SERVER_READ_QUORUM };
 enum server_log_level { SERVER_LOG_ERROR, SERVER_LOG_WARN, SERVER_LOG_INFO, SERVER_LOG_DEBUG };
 
+extern const char *const server_certs_words[]; /* by enum host_certs; then NULL */
+
 #define SERVER_MEMORY_MIN (256ull << 20)
 
 struct server_options {

@@ -29,7 +29,7 @@ static void put_word(void *ctx, struct bytes word)
     put_quoted(line, word, "\\u00");
 }
 
-/* u: whose script it is about; else NULL. */
+/* u NULL: nobody known. With u and without c it is about a script. */
 static struct buf line_begin(struct node *n, const struct client *c, const struct user *u,
                              uint8_t db, const char *event)
 {
@@ -41,10 +41,11 @@ static struct buf line_begin(struct node *n, const struct client *c, const struc
     if (c)
         buf_printf(&line, ",\"client\":%llu,\"from\":\"%s\"", (unsigned long long)c->id,
                    c->conn->peer);
-    if (u) buf_append_bytes(&line, BYTES(",\"from\":\"script\""));
+    else if (u)
+        buf_append_bytes(&line, BYTES(",\"from\":\"script\""));
     if (c || u) {
-        buf_printf(&line, ",\"db\":%u,\"user\":", c ? multi_database(c) : db);
-        put_quoted(&line, bytes_str(u ? u->name : c->stranger ? "" : c->user->name), "\\u00");
+        buf_printf(&line, ",\"db\":%u,\"user\":", db);
+        put_quoted(&line, bytes_str(u ? u->name : ""), "\\u00");
     }
     buf_append_bytes(&line, BYTES(",\"what\":["));
     return line;
@@ -70,7 +71,8 @@ void audit(struct node *n, const struct client *c, const char *event, const stru
            uint32_t count)
 {
     if (!n->config.audit || ((!c || c->stranger) && is_too_many(n))) return;
-    struct buf line = line_begin(n, c, NULL, 0, event);
+    struct buf line =
+        line_begin(n, c, c && !c->stranger ? c->user : NULL, c ? multi_database(c) : 0, event);
     for (uint32_t i = 0; i < count; i++) put_word(&line, word[i]);
     line_end(n, &line);
 }
@@ -84,10 +86,7 @@ static void record(struct node *n, const struct client *c, const struct user *u,
         cmd->flags & CMD_ADMIN || (writes && cmd->flags & CMD_LIBRARY) || needs_of_all(cmd);
     unsigned does = cmd->flags & CMD_SCRIPT ? NEED_BOTH : writes ? NEED_WRITE : NEED_READ;
     if (!whole && !(u->audit & does && (cmd->first || cmd->flags & CMD_WALK))) return;
-    struct buf line = line_begin(n, c, c ? NULL : u, db,
-                                 whole    ? "admin"
-                                 : writes ? "write"
-                                          : "read");
+    struct buf line = line_begin(n, c, u, db, whole ? "admin" : writes ? "write" : "read");
     whole |= cmd->flags & CMD_ROAMS; /* its patterns name keys */
     for (uint32_t i = 0; i < (whole ? a->count : cmd->parent ? 2 : 1); i++)
         put_word(&line, needs_shown(cmd, a, i));
@@ -107,7 +106,7 @@ void audit_command(struct client *c, const struct command *cmd, const struct cmd
     struct node *n = c->node;
     struct list *all = &n->access.monitors;
     struct buf line = {0};
-    if (n->config.audit) record(n, c, c->user, 0, cmd, a);
+    if (n->config.audit) record(n, c, c->user, multi_database(c), cmd, a);
     if (list_empty(all) || cmd->flags & CMD_ADMIN) return;
     buf_printf(&line, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000,
                (int)(n->wall_ms % 1000), c->db, c->conn->peer);
