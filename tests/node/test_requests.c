@@ -762,6 +762,25 @@ TEST(beyond_its_memory_budget_a_node_refuses_its_clients_and_those_of_others)
     cluster_deinit(&c);
 }
 
+TEST(an_open_transaction_keeps_its_locks_while_the_budget_is_used_up)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 0);
+    cluster_kill(&c, 0);
+    c.member[0].config.budget_bytes = 1u << 30;
+    c.member[0].config.resident = resident;
+    cluster_start(&c, 0);
+    cluster_run(&c, 2000);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "BEGIN TIMEOUT 60000\r\nINCR a", "+OK\r\n:1\r\n");
+    process_bytes = 1u << 30;
+    cluster_run(&c, 25000);
+    process_bytes = 0;
+    cluster_run(&c, 20);
+    client_says(k, "COMMIT\r\nGET a", "+OK\r\n$1\r\n1\r\n");
+    cluster_deinit(&c);
+}
+
 /* ---- TRACE ---- */
 
 TEST(trace_tells_the_path_and_answers_the_command)

@@ -202,6 +202,18 @@ TEST(rules_that_were_written_for_redis_are_taken)
     cluster_deinit(&c);
 }
 
+TEST(a_pattern_that_ends_in_a_star_means_what_any_pattern_means)
+{
+    struct cluster c;
+    (void)with_ann(&c, "+get ~abc* ~d?f* ~[gh]i* ~j*k* ~l");
+    struct client *k = ann(&c, 1);
+    const char *allowed[] = {"GET abc", "GET abcd", "GET defg", "GET hi", "GET jxkx", "GET l"},
+               *refused[] = {"GET ab", "GET abd", "GET xabc", "GET [gh]i", "GET jx", "GET ll"};
+    for (size_t i = 0; i < sizeof allowed / sizeof *allowed; i++)
+        begins(k, allowed[i], "$-1"), begins(k, refused[i], "-NOPERM");
+    cluster_deinit(&c);
+}
+
 TEST(a_token_is_the_same_once_its_user_is_audited)
 {
     struct cluster c;

@@ -128,7 +128,11 @@ def so_do_scans_of_a_snapshot(env):
 
 @scenario(backends=("epoll",))
 def so_do_transactions_over_groups(env):
-    expect_kept(env, lambda node: ("MGET", "a", "b"))
+    def prepare(node):
+        keys = range(200)  # values of this size come with the locks
+        expect(node.do("MSET", *(word for key in keys for word in (key, b"v" * 60000))) == b"OK")
+        return "MGET", *keys
+    expect_kept(env, prepare)
 
 
 @scenario(backends=("epoll",))
