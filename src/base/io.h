@@ -107,7 +107,7 @@ struct io_turn {
 #define IO_TURN_LONG (10 * 1000000ull) /* ns: none should be */
 
 struct io_turns {
-    uint64_t count;                 /* of long ones, ever */
+    uint64_t count;                 /* of long ones */
     struct io_turn longest, lately; /* lately: the longest of the last minute or two */
 };
 
@@ -149,7 +149,7 @@ struct io_ops {
 
     /* Both NULL where nobody measures turns. */
     void (*doing)(struct io *, const char *what, uint32_t group);
-    void (*turns)(struct io *, struct io_turns *out);
+    void (*turns)(struct io *, struct io_turns *out); /* NULL: forget them */
 };
 
 struct io {
@@ -349,6 +349,10 @@ static inline void io_turns(struct io *io, struct io_turns *out)
 {
     *out = (struct io_turns){0};
     if (io->ops->turns) io->ops->turns(io, out);
+}
+static inline void io_turns_forget(struct io *io)
+{
+    if (io->ops->turns) io->ops->turns(io, NULL);
 }
 
 /* Of "host:port", the host in numbers. */

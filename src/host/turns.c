@@ -117,8 +117,13 @@ void turns_end(struct host *h, uint64_t now)
 
 void turns_get(struct io *io, struct io_turns *out)
 {
-    const struct host_turns *t = &host_of(io)->turns;
+    struct host_turns *t = &host_of(io)->turns;
     uint64_t now = host_now();
+    if (!out) {
+        t->sum = (struct io_turns){0};
+        t->minute = t->minute_before = (struct io_turn){0};
+        return;
+    }
     *out = t->sum;
     if (now - t->minute_at <= 2 * LATELY) out->lately = t->minute;
     if (now - t->minute_at <= LATELY && t->minute_before.ns > out->lately.ns)

@@ -443,6 +443,7 @@ static void local_config_resetstat(struct local *l)
 {
     l->n->stats = (struct node_stats){0};
     usage_clear(l->n);
+    io_turns_forget(l->n->io);
     reply_ok(l->out);
 }
 
