@@ -15,6 +15,14 @@ void merge_add_table(struct merge *m, const struct table *t, uint64_t upto)
     s->used = true;
 }
 
+void merge_add_kept(struct merge *m, const struct table *t, uint64_t upto)
+{
+    ASSERT(m->count < MERGE_LAYERS_MAX && !m->engine && !m->reverse);
+    struct merge_source *s = &m->source[m->count++];
+    table_seek_kept(t, m->lo, upto, &s->cursor);
+    s->used = true;
+}
+
 static void add_iter(struct merge *m, struct engine *e, enum engine_result result,
                      struct engine_iter *iter)
 {

@@ -28,6 +28,7 @@ struct merge {
  * are not seen. */
 void merge_init(struct merge *m, struct bytes lo, struct bytes hi, bool reverse);
 void merge_add_table(struct merge *m, const struct table *t, uint64_t upto);
+void merge_add_kept(struct merge *m, const struct table *t, uint64_t upto); /* table_seek_kept */
 void merge_add_engine(struct merge *m, struct engine *e, bool block);
 /* A state of it that is kept, with blocking. */
 void merge_add_snap(struct merge *m, struct engine *e, const struct engine_snap *at);

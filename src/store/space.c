@@ -253,6 +253,7 @@ struct space_pin {
     struct engine_snap *snap;
     struct table *recent, *frozen; /* NULL: none */
     bool copied;                   /* recent is its own */
+    bool wiped[2];                 /* what lies below recent, or frozen, is hidden */
     uint64_t upto;
 };
 
@@ -263,6 +264,8 @@ struct space_pin *space_pin_new(struct space *s)
     if (table_has_applied(s->recent)) p->recent = s->recent;
     if (p->recent) table_keep(p->recent, p->upto);
     if (p->frozen) table_keep(p->frozen, p->upto);
+    p->wiped[0] = p->recent && table_wiped(p->recent, p->upto);
+    p->wiped[1] = p->frozen && table_wiped(p->frozen, p->upto);
     p->snap = engine_snap_new(s->engine);
     return p;
 }
@@ -294,13 +297,14 @@ static struct table *table_copy(const struct table *t, uint64_t upto)
             table_del(copy, upto, key);
     }
     table_set_applied(copy, upto);
+    table_freeze(copy);
     return copy;
 }
 
 bool space_pin_settle(struct space_pin *p)
 {
-    if (!p->recent || p->copied || table_is_frozen(p->recent)) return true;
-    if (table_bytes(p->recent) > SPACE_PIN_COPY || table_wiped(p->recent, p->upto)) return false;
+    if (!p->recent || table_is_frozen(p->recent)) return true;
+    if (table_bytes(p->recent) > SPACE_PIN_COPY || p->wiped[0]) return false;
     struct table *copy = table_copy(p->recent, p->upto);
     table_unkeep(p->recent, p->upto);
     p->recent = copy;
@@ -313,8 +317,8 @@ static void pin_merge(const struct space_pin *p, struct merge *m)
     const struct table *layer[] = {p->recent, p->frozen};
     for (int i = 0; i < 2; i++) {
         if (!layer[i]) continue;
-        merge_add_table(m, layer[i], p->upto);
-        if (table_wiped(layer[i], p->upto)) return;
+        merge_add_kept(m, layer[i], p->upto);
+        if (p->wiped[i]) return;
     }
     merge_add_snap(m, p->engine, p->snap);
 }
@@ -352,11 +356,11 @@ enum engine_result space_pin_get(const struct space_pin *p, struct engine_iter *
         struct table_cursor c;
         struct bytes at;
         if (!layer[i]) continue;
-        table_seek(layer[i], key, p->upto, &c);
+        table_seek_kept(layer[i], key, p->upto, &c);
         enum table_found found = table_next(&c, &at, value);
         if (found != TABLE_NONE && bytes_equal(at, key))
             return found == TABLE_VALUE ? ENGINE_FOUND : ENGINE_ABSENT;
-        if (table_wiped(layer[i], p->upto)) return ENGINE_ABSENT;
+        if (p->wiped[i]) return ENGINE_ABSENT;
     }
     return pin_get_engine(p, scan, lo, hi, key, value);
 }

@@ -134,10 +134,11 @@ struct space_pin;
 struct space_pin *space_pin_new(struct space *s);
 /* The reactor's, while nobody reads. It outlives the space, but not the engine. */
 void space_pin_free(struct space_pin *p);
-/* May it be read on any thread? So it is once the space does not write to what was in memory any
- * more, that is, has begun a flush since (or there was nothing, or the space is gone); before that
- * it is the reactor's. A table of at most SPACE_PIN_COPY bytes without a wipe is copied, and then
- * it is so at once, without a flush. */
+/* It may be read on any thread, but who does may hold the reactor up for a row: that is not for
+ * threads that give way to all others. True: it does not, for the space does not write to what was
+ * in memory any more, that is, has begun a flush since (or there was nothing, or the space is
+ * gone). A table of at most SPACE_PIN_COPY bytes without a wipe is copied, and then it is so at
+ * once, without a flush. */
 bool space_pin_settle(struct space_pin *p);
 #define SPACE_PIN_COPY (512u << 10)
 /* As space_range_applied, with blocking, of that state. Several may read at once. */

@@ -4,6 +4,8 @@
 #include "base/mem.h"
 #include "store/tree.h"
 
+#include <pthread.h>
+
 #define TRASH_ROWS 1024 /* that go with one trash record; others wait for the flush */
 
 /* A pending wipe, or a wipe or trash record that a flush will carry. */
@@ -29,13 +31,33 @@ struct table {
     uint64_t *kept;            /* positions that are read, in no order */
     size_t kept_count;
     bool frozen, disowned;
-    bool ever_kept; /* versions that nobody reads any more may be left */
+    bool ever_kept;        /* versions that nobody reads any more may be left */
+    pthread_mutex_t guard; /* of tree, chains and `frozen`, while a position is kept */
+    uint64_t changes;      /* so often they were changed then */
 };
+
+static void change_begin(struct table *t)
+{
+    if (t->kept_count) pthread_mutex_lock(&t->guard), t->changes++;
+}
+
+static void change_end(struct table *t)
+{
+    if (t->kept_count) pthread_mutex_unlock(&t->guard);
+}
+
+void table_freeze(struct table *t)
+{
+    change_begin(t);
+    t->frozen = true;
+    change_end(t);
+}
 
 struct table *table_new(uint64_t applied)
 {
     struct table *t = mem_zalloc(sizeof *t);
     slab_init(&t->slab);
+    pthread_mutex_init(&t->guard, NULL);
     t->tree.slab = &t->slab;
     t->applied = t->last = applied;
     return t;
@@ -96,13 +118,15 @@ static void table_end(struct table *t)
     mem_free(t->pending);
     mem_free(t->kept);
     slab_deinit(&t->slab);
+    pthread_mutex_destroy(&t->guard);
     mem_free(t);
 }
 
 void table_free(struct table *t)
 {
     if (!t) return;
-    t->frozen = t->disowned = true;
+    table_freeze(t);
+    t->disowned = true;
     table_end(t);
 }
 
@@ -255,7 +279,9 @@ static void table_write(struct table *t, uint64_t position, struct bytes key, st
                         bool deleted)
 {
     table_note(t, position);
+    change_begin(t);
     version_push(t, tree_insert(&t->tree, key), position, key, value, deleted);
+    change_end(t);
 }
 
 void table_put(struct table *t, uint64_t position, struct bytes key, struct bytes value)
@@ -293,6 +319,7 @@ static bool table_concerns(const struct table *t, struct bytes key)
 void table_wipe(struct table *t, uint64_t position)
 {
     table_note(t, position);
+    change_begin(t);
     for (struct tree_leaf *l = t->tree.first; l; l = l->next) {
         for (unsigned i = 0; i < l->node.count; i++) {
             struct record **slot = &l->node.record[i];
@@ -300,6 +327,7 @@ void table_wipe(struct table *t, uint64_t position)
                 version_push(t, slot, position, record_key(*slot), (struct bytes){0}, true);
         }
     }
+    change_end(t);
     marks_push(&t->wipes, position, (struct bytes){0});
     wipes_collapse(t);
 }
@@ -340,15 +368,18 @@ void table_set_applied(struct table *t, uint64_t position)
     ASSERT(position >= t->applied);
     t->applied = position;
     if (t->last < position) t->last = position;
+    change_begin(t);
     while (t->pending_first < t->pending_end && t->pending[t->pending_first]->position <= position)
         record_free_older(t, t->pending[t->pending_first++]);
     if (t->trash.count) trash_some(t, before);
+    change_end(t);
     if (t->wipes.count) wipes_collapse(t);
 }
 
 /* Newest first, so that each one met is the top of its chain. */
 void table_drop_pending(struct table *t)
 {
+    change_begin(t);
     while (t->pending_end > t->pending_first) {
         struct record *r = t->pending[--t->pending_end], *older = record_older(r);
         struct record **slot = tree_find(&t->tree, record_key(r));
@@ -359,6 +390,7 @@ void table_drop_pending(struct table *t)
             tree_remove(&t->tree, record_key(r));
         record_free(t, r);
     }
+    change_end(t);
     marks_truncate(&t->wipes, marks_upto(&t->wipes, t->applied));
     marks_truncate(&t->trash, marks_upto(&t->trash, t->applied));
     t->last = t->applied;
@@ -380,7 +412,7 @@ struct table *table_split_pending(struct table *t)
                    bytes_of(t->trash.list[i].prefix, t->trash.list[i].prefix_size));
     young->last = t->last;
     table_drop_pending(t);
-    t->frozen = true;
+    table_freeze(t);
     return young;
 }
 
@@ -446,6 +478,12 @@ void table_seek(const struct table *t, struct bytes key, uint64_t upto, struct t
     c->leaf = tree_seek(&t->tree, key, &c->at);
 }
 
+void table_seek_kept(const struct table *t, struct bytes key, uint64_t upto, struct table_cursor *c)
+{
+    *c = (struct table_cursor){
+        .table = t, .upto = upto, .guarded = true, .key = key, .changes = UINT64_MAX};
+}
+
 /* The version a cursor sees of a chain. */
 static enum table_found cursor_see(const struct table_cursor *c, const struct record *r,
                                    struct bytes *key, struct bytes *value)
@@ -457,7 +495,7 @@ static enum table_found cursor_see(const struct table_cursor *c, const struct re
     return r->deleted ? TABLE_DELETED : TABLE_VALUE;
 }
 
-enum table_found table_next(struct table_cursor *c, struct bytes *key, struct bytes *value)
+static enum table_found cursor_step(struct table_cursor *c, struct bytes *key, struct bytes *value)
 {
     const struct tree_leaf *leaf = c->leaf;
     while (leaf) {
@@ -471,6 +509,23 @@ enum table_found table_next(struct table_cursor *c, struct bytes *key, struct by
         if (found != TABLE_NONE) return found;
     }
     return TABLE_NONE;
+}
+
+enum table_found table_next(struct table_cursor *c, struct bytes *key, struct bytes *value)
+{
+    if (!c->guarded) return cursor_step(c, key, value);
+    const struct table *t = c->table;
+    pthread_mutex_lock((pthread_mutex_t *)&t->guard);
+    if (c->changes != t->changes) {
+        c->changes = t->changes;
+        c->leaf = tree_seek(&t->tree, c->key, &c->at);
+        if (c->behind) (void)cursor_step(c, key, value);
+    }
+    enum table_found found = cursor_step(c, key, value);
+    if (found != TABLE_NONE) c->key = *key, c->behind = true;
+    c->guarded = !t->frozen;
+    pthread_mutex_unlock((pthread_mutex_t *)&t->guard);
+    return found;
 }
 
 enum table_found table_prev(struct table_cursor *c, struct bytes *key, struct bytes *value)

@@ -12,7 +12,7 @@
  * Keys and values lie together in one block of the slab.
  *
  * Threads: a table without pending writes that nobody writes any more (frozen) may be read by
- * several. */
+ * several; and any table at a position that is kept (table_seek_kept). */
 #ifndef SYNOD_STORE_TABLE_H
 #define SYNOD_STORE_TABLE_H
 
@@ -31,6 +31,7 @@ void table_free(struct table *t);
 void table_keep(struct table *t, uint64_t position);
 void table_unkeep(struct table *t, uint64_t position);
 /* Nobody writes to it any more. */
+void table_freeze(struct table *t);
 bool table_is_frozen(const struct table *t);
 
 enum table_found {
@@ -74,10 +75,18 @@ struct table_cursor {
     const void *leaf;
     unsigned at;
     uint64_t upto; /* versions above are not seen */
+    /* Of table_seek_kept, to find the place again once the table has changed: */
+    bool guarded, behind; /* it is before, or behind, */
+    struct bytes key;
+    uint64_t changes;
 };
 
 /* Before the first key >= `key`. Then next yields that one, prev the one before it. */
 void table_seek(const struct table *t, struct bytes key, uint64_t upto, struct table_cursor *c);
+/* The same of a position that is kept, on any thread, while the table is written to; for table_next
+ * alone. `key` is borrowed for the cursor's life; what it yields, while the position is kept. */
+void table_seek_kept(const struct table *t, struct bytes key, uint64_t upto,
+                     struct table_cursor *c);
 enum table_found table_next(struct table_cursor *c, struct bytes *key,
                             struct bytes *value); /* NONE: the end */
 enum table_found table_prev(struct table_cursor *c, struct bytes *key, struct bytes *value);

@@ -5,6 +5,9 @@
 #include "store/slab.h"
 #include "store/table.h"
 
+#include <pthread.h>
+#include <stdatomic.h>
+
 static struct bytes key_of(uint64_t n, uint8_t *room)
 {
     be64_put(room, n);
@@ -338,6 +341,81 @@ TEST(memory_beyond_keys_and_values_stays_below_48_bytes_a_key)
     size_t overhead = table_bytes(t) / 200000 - 120;
     if (overhead > 48) fail_msg("%zu bytes a key", overhead);
     table_free(t);
+}
+
+/* ---- a kept position, while the table is written to ---- */
+
+#define KEPT_KEYS 2000ull /* the even numbers below twice as many; their values are their keys */
+
+struct churn {
+    struct table *table;
+    struct prng random;
+    uint64_t position;
+    atomic_uint walks;
+    bool sound;
+};
+
+static void churn_begin(struct churn *c)
+{
+    uint8_t room[8];
+    *c = (struct churn){.table = table_new(0), .position = 1, .sound = true};
+    prng_init(&c->random, 7);
+    for (uint64_t i = 0; i < KEPT_KEYS; i++)
+        table_put(c->table, 1, key_of(2 * i, room), bytes_of(room, 8));
+    table_set_applied(c->table, 1);
+    table_keep(c->table, 1);
+}
+
+static void churn_step(struct churn *c)
+{
+    uint8_t room[8];
+    for (int i = 0; i < 20; i++)
+        table_put(c->table, c->position + 1, key_of(prng_below(&c->random, 2 * KEPT_KEYS), room),
+                  BYTES("later"));
+    if (prng_below(&c->random, 500) == 0) table_wipe(c->table, c->position + 1);
+    if (prng_below(&c->random, 4))
+        table_drop_pending(c->table);
+    else
+        table_set_applied(c->table, ++c->position);
+}
+
+static void churn_walk(struct churn *c, bool steps)
+{
+    struct table_cursor at;
+    struct bytes key, value;
+    uint64_t count = 0;
+    table_seek_kept(c->table, BYTES(""), 1, &at);
+    for (; table_next(&at, &key, &value) == TABLE_VALUE; count++) {
+        c->sound &= be64_get(key.data) == 2 * count && bytes_equal(key, value);
+        if (steps) churn_step(c);
+    }
+    c->sound &= count == KEPT_KEYS;
+}
+
+static void *churn_walks(void *ctx)
+{
+    struct churn *c = ctx;
+    for (; c->walks < 200; c->walks++) churn_walk(c, false);
+    return NULL;
+}
+
+TEST(a_kept_position_is_walked_between_writes_and_beside_them)
+{
+    for (int beside = 0; beside < 2; beside++) {
+        struct churn c;
+        pthread_t reader;
+        churn_begin(&c);
+        if (beside) {
+            assert_int_equal(pthread_create(&reader, NULL, churn_walks, &c), 0);
+            while (c.walks < 200) churn_step(&c);
+            assert_int_equal(pthread_join(reader, NULL), 0);
+        } else {
+            churn_walk(&c, true);
+        }
+        assert_true(c.sound);
+        table_unkeep(c.table, 1);
+        table_free(c.table);
+    }
 }
 
 TEST_MAIN
