@@ -197,6 +197,10 @@ enum mutant {
     MUTANT_ROOM_ENDLESS = 221,   /* a leader sends replies for which nobody has room */
     MUTANT_AHEAD_KEPT = 222,     /* what was written ahead, and wiped, is given to its key */
     MUTANT_BUDGET_IGNORED = 223, /* commands are taken beyond the memory budget */
+    MUTANT_MADE_SWEPT = 224, /* rows that were written ahead, and swept, are given to their key */
+    MUTANT_MADE_UNLOCKED = 225,  /* what another thread made is done though its locks were lost */
+    MUTANT_MADE_EARLY = 226,     /* ... or it is made before all that was pending is applied */
+    MUTANT_MADE_UNWATCHED = 227, /* ... or nobody is told in which databases it writes */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -246,8 +246,6 @@ bool content_write(struct view *v, const struct object *was, size_t offset, stru
 
 /* ---- ahead ---- */
 
-#define AHEAD_MS 60000 /* longer than any command is tried */
-
 static void ahead_row(const struct content_ahead *a, struct buf *row)
 {
     keys_ahead(row, a->slot, (uint64_t)a->until_ms, a->objid);
@@ -258,7 +256,7 @@ void content_ahead_write(struct view *v, struct content_ahead *a, size_t most)
     if (!a->objid) {
         struct buf row = {0};
         a->objid = view_new_objid(v);
-        a->until_ms = v->now_ms + AHEAD_MS;
+        a->until_ms = v->now_ms + CONTENT_AHEAD_MS;
         ahead_row(a, &row);
         view_put(v, buf_bytes(&row), (struct bytes){0});
         buf_deinit(&row);

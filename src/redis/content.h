@@ -38,6 +38,8 @@ bool content_write(struct view *v, const struct object *was, size_t offset, stru
 
 /* ---- ahead ---- */
 
+#define CONTENT_AHEAD_MS 60000 /* that it is kept: longer than any command is tried */
+
 /* A very long string is written piece by piece before the command that gives it to a key, so that
  * no entry of the log, and no turn, is as large: a prologue that nobody sees. A row says of the
  * pieces that they are nobody's (KEYS_AHEAD); it goes with the command, or, with them, when it

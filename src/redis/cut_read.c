@@ -53,7 +53,7 @@ bool cut_overlay(struct view *v, struct bytes in)
     keys_kind(&hi, v->slot_lo, KEYS_TXN + 1);
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &p);
     struct reader r = reader_of(buf_bytes(&p.effects));
-    while (!v->missed && reader_left(&r)) (void)txn_take_effects(v, reader_blob(&r));
+    while (!v->missed && reader_left(&r)) (void)made_take(v, reader_blob(&r));
     buf_deinit(&lo), buf_deinit(&hi), buf_deinit(&p.effects);
     return !v->missed;
 }

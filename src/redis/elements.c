@@ -703,6 +703,7 @@ bool elements_remove(struct elements *e, uint64_t from, uint64_t count)
     struct elements_place p;
     ASSERT(from + count <= e->count);
     while (count) {
+        if (!view_work(e->rows->view, CHANGE_NS)) return false;
         uint64_t n = empty_whole(e, &p, from, count);
         if (!n) n = empty_part(e, &p, from, count);
         if (!n) return false;

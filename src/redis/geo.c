@@ -316,7 +316,7 @@ static struct found *search(struct collection *c, const struct search *s, size_t
         }
     }
     bool sorted = s->ascending || s->descending || (s->count && !s->any);
-    if (sorted && *count)
+    if (sorted && *count && view_sorts(e->rows->view, *count))
         qsort(all, *count, sizeof *all, s->descending ? farthest_first : nearest_first);
     if (s->count && *count > (size_t)s->count) *count = (size_t)s->count;
     return all;

@@ -348,6 +348,7 @@ static bool visit_chosen(struct view *v, const struct object *o, struct choosing
 static void choose(struct view *v, const struct object *o, uint64_t fields, uint32_t count,
                    bool repeat, bool values, struct reply *out)
 {
+    if (!view_sorts(v, count)) return;
     struct choosing c = {.choices = mem_zalloc(count * sizeof(struct choice)), .count = count};
     size_t size = 0;
 

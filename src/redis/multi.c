@@ -163,11 +163,14 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
 
 void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (a->v[2].size && !multi_unchanged(v, a->v[2])) {
-        if (!v->missed) reply_nil_array(out);
-        return;
-    }
-    run_items(v, a, out);
+    uint64_t work_max = v->work_max;
+    v->work_max = UINT64_MAX; /* on another thread they cannot be looked at */
+    v->watches_hold = v->watches_hold || multi_unchanged(v, a->v[2]);
+    v->work_max = work_max;
+    if (v->watches_hold)
+        run_items(v, a, out);
+    else if (!v->missed)
+        reply_nil_array(out);
 }
 
 void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -197,7 +197,10 @@ static void once(struct view *v, const struct cmd_args *a, struct reply *out, bo
     uint64_t print = fingerprint(c, &request) + asker_of(v);
 
     bool blind = !v->locks && MUTANT(MUTANT_ONCE_UNREAD);
+    uint64_t work_max = v->work_max;
+    v->work_max = UINT64_MAX; /* up to what an EXEC watches (multi_exec) */
     enum view_result found = blind ? VIEW_ABSENT : kept_get(v, buf_bytes(&row), &kept);
+    v->work_max = work_max;
     if (found == VIEW_FOUND)
         kept_answer(&kept, print, out);
     else if (found == VIEW_ABSENT)

@@ -190,7 +190,7 @@ static void reply_one(struct elements *e, uint64_t rank, struct reply *out)
 static void reply_some(struct elements *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
-    if (!view_work(v, count * DRAW_NS)) return;
+    if (!view_sorts(v, count)) return;
     uint64_t *rank = draw(v, e->count, count);
     reply_array(out, count);
     reply_ranks(e, rank, count, out);
@@ -248,6 +248,7 @@ static void cmd_srandmember(struct view *v, const struct cmd_args *a, struct rep
 
 static void pop_some(struct elements *e, uint64_t count, struct reply *out)
 {
+    if (!view_sorts(e->rows->view, count)) return;
     uint64_t *rank = draw(e->rows->view, e->count, count);
     reply_set(out, count);
     reply_ranks(e, rank, count, out);

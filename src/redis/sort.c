@@ -284,6 +284,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
     if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET)
         sorts = s->alpha = true, s->has_by = false;
     cut(s, size, &from, &count);
+    if (!view_sorts(s->view, sorts ? size : count)) return;
     if (sorts) {
         load(s, c, 0, size, false);
         for (uint32_t g = 0; g < s->gets && count == size; g++)

@@ -35,7 +35,7 @@ bool stage_copy(struct view *v, const struct object *from, const struct object *
     struct buf lo = {0}, hi = {0};
     /* A leader does what it can by itself: commands behind this one have not waited for it. */
     int64_t size = v->coordinates ? STAGE_FROM : (int64_t)(v->effects_max / 3 * 2);
-    if (!from->objid || from->objid >= TXN_OBJIDS || !v->touch || v->level < TXN_WIDE_LEVEL)
+    if (!from->objid || from->objid >= MADE_OBJIDS || !v->touch || v->level < TXN_WIDE_LEVEL)
         return false;
     keys_sub(&lo, from->slot, from->objid, (struct bytes){0});
     keys_sub(&hi, from->slot, from->objid + 1, (struct bytes){0});

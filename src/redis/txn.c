@@ -138,95 +138,6 @@ static void row_see(struct view *v, struct txn_id id)
     buf_deinit(&key);
 }
 
-/* ---- effects that were made elsewhere ---- */
-
-/* A coordinator cannot know which ids objects get that it makes: it counts them from TXN_OBJIDS on,
- * and here they become the group's own. */
-struct binding {
-    struct view *v;
-    uint64_t id[64]; /* of the first ones; the others are looked up in `more` */
-    struct buf more; /* pairs */
-};
-
-static uint64_t bind(struct binding *b, uint64_t made)
-{
-    uint64_t k = made - TXN_OBJIDS;
-    if (made < TXN_OBJIDS) return made;
-    if (k < 64) return b->id[k] ? b->id[k] : (b->id[k] = view_new_objid(b->v));
-    uint64_t *pair = (uint64_t *)(void *)b->more.data;
-    for (size_t i = 0; i < b->more.size / 16; i++)
-        if (pair[2 * i] == made) return pair[2 * i + 1];
-    uint64_t id = view_new_objid(b->v);
-    buf_u64(&b->more, made);
-    buf_u64(&b->more, id);
-    return id;
-}
-
-/* The key of an element, or of all: with the id that it is to have. */
-static struct bytes bind_key(struct binding *b, struct bytes key, struct buf *scratch)
-{
-    if (key.size < KEYS_SUB_HEAD || key.data[2] != KEYS_SUB) return key;
-    uint64_t made = be64_get(key.data + 3);
-    if (made < TXN_OBJIDS) return key;
-    struct bytes member = keys_user(key, KEYS_SUB_HEAD);
-    keys_sub(scratch, be16_get(key.data), bind(b, made), member);
-    return buf_bytes(scratch);
-}
-
-static struct bytes bind_value(struct binding *b, struct bytes key, struct bytes value,
-                               struct buf *scratch)
-{
-    struct object o;
-    if (!object_decode(key, value, &o)) return value;
-    if (o.objid < TXN_OBJIDS) return value;
-    buf_clear(scratch);
-    object_encode(scratch, &o, bind(b, o.objid));
-    return buf_bytes(scratch);
-}
-
-static void take_effect(struct binding *b, const struct effect *e, struct buf *scratch)
-{
-    struct bytes key;
-    switch (e->op) {
-    case EFFECT_PUT:
-        key = bind_key(b, e->key, &scratch[0]);
-        view_put(b->v, key, bind_value(b, key, e->value, &scratch[1]));
-        break;
-    case EFFECT_DEL: view_del(b->v, bind_key(b, e->key, &scratch[0])); break;
-    case EFFECT_TRASH: view_trash(b->v, bind_key(b, e->key, &scratch[0])); break;
-    case EFFECT_COUNT:
-        b->v->db = e->db;
-        if (e->slot >= b->v->slot_lo && e->slot < b->v->slot_hi)
-            view_count(b->v, e->slot, e->delta);
-        break;
-    default: break; /* nothing else is prepared (effects_sound) */
-    }
-}
-
-bool txn_take_effects(struct view *v, struct bytes effects)
-{
-    struct binding b = {.v = v};
-    struct buf scratch[2] = {{0}};
-    struct reader r = reader_of(effects);
-    struct effect e;
-    while (!v->missed && effects_next(&r, &e) == 1) take_effect(&b, &e, scratch);
-    buf_deinit(&scratch[0]), buf_deinit(&scratch[1]);
-    buf_deinit(&b.more);
-    return !v->missed;
-}
-
-static bool effects_sound(struct bytes effects)
-{
-    struct reader r = reader_of(effects);
-    struct effect e;
-    int more;
-    while ((more = effects_next(&r, &e)) == 1)
-        if (e.op != EFFECT_PUT && e.op != EFFECT_DEL && e.op != EFFECT_TRASH &&
-            e.op != EFFECT_COUNT)
-            return false;
-    return more == 0;
-}
-
 /* ---- evaluated at the leader ---- */
 
 struct reading {
@@ -307,11 +218,11 @@ void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!effects_sound(a->v[4])) {
+    if (!made_sound(a->v[4])) {
         reply_error(out, ERR_BAD);
         return;
     }
-    (void)txn_take_effects(v, a->v[4]);
+    (void)made_take(v, a->v[4]);
     reply_ok(out);
 }
 
@@ -322,7 +233,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!txn_record_get(a->v[4], &r) || r.state != TXN_PREPARED || !effects_sound(r.effects)) {
+    if (!txn_record_get(a->v[4], &r) || r.state != TXN_PREPARED || !made_sound(r.effects)) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -348,7 +259,7 @@ void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
         struct txn_record decided = r;
         decided.state = TXN_DECIDED;
         txn_record_put(&record, &decided);
-        (void)txn_take_effects(v, r.effects);
+        (void)made_take(v, r.effects);
         row_put(v, o->id, buf_bytes(&record));
         buf_deinit(&record);
     }
@@ -369,7 +280,7 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
     if (o && o->state == LOCK_PREPARED) {
         bool sound = txn_record_get(o->record, &r);
         ASSERT(sound);
-        if (commit) (void)txn_take_effects(v, r.effects);
+        if (commit) (void)made_take(v, r.effects);
         row_del(v, o->id);
     }
     reply_ok(out);
@@ -475,6 +386,36 @@ struct bars {
     bool barred;
 };
 
+/* Those that it names, and that it watches. */
+static void each_key(const struct command *c, const struct cmd_args *a,
+                     void (*each)(void *ctx, struct bytes key), void *ctx)
+{
+    struct cmd_args request;
+    c = once_request(c, a, &request);
+    if (c->fn != multi_exec) return (void)command_keys(c, &request, each, ctx);
+    multi_keys(&request, each, ctx);
+    (void)multi_watched_keys(request.v[2], each, ctx);
+}
+
+struct listing {
+    struct buf *items;
+    enum lock_mode mode;
+};
+
+static void list_key(void *ctx, struct bytes key)
+{
+    const struct listing *l = ctx;
+    locks_put_item(l->items, l->mode, key);
+}
+
+void txn_items(const struct command *c, const struct cmd_args *a, struct buf *items)
+{
+    struct buf row = {0};
+    each_key(c, a, list_key, &(struct listing){items, txn_mode(c)});
+    if (txn_row(c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
+    buf_deinit(&row);
+}
+
 static void bar_key(void *ctx, struct bytes key)
 {
     struct bars *b = ctx;
@@ -504,15 +445,10 @@ bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args 
     if (!l->held && !l->walkers && c->first) return true;
     if (bars_row(l, c, a)) return false;
     if (c->flags & CMD_SYSTEM) return true;
-    c = once_request(c, a, &request);
-    if (c->fn == multi_exec) {
-        multi_keys(&request, bar_key, &b);
-        (void)multi_watched_keys(request.v[2], bar_key, &b);
-    } else if (c->first) {
-        (void)command_keys(c, &request, bar_key, &b);
-    } else if (c->flags & CMD_WRITE) {
-        return false; /* it is about all keys, and about the rows that say who is prepared */
-    }
+    const struct command *inner = once_request(c, a, &request);
+    if (inner->fn != multi_exec && !inner->first) /* about all keys, and who is prepared */
+        return !(inner->flags & CMD_WRITE);
+    each_key(c, a, bar_key, &b);
     return !b.barred;
 }
 
@@ -555,6 +491,12 @@ void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_ar
     } else if (o->state != LOCK_DECIDED) {
         locks_drop(l, o); /* FINISH, RESOLVE */
     }
+}
+
+struct bytes txn_applies(const struct locks *l, const struct command *c, const struct cmd_args *a)
+{
+    bool will = c->fn == txn_apply && session(l, id_of(a), number_of(a->v[3]));
+    return will ? a->v[4] : (struct bytes){0};
 }
 
 bool txn_votes(const struct command *c, const struct cmd_args *a, struct bytes *effects,

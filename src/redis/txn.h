@@ -33,14 +33,14 @@
 #define SYNOD_REDIS_TXN_H
 
 #include "redis/command.h"
+#include "redis/made.h"
 #include "ring/slot.h"
 #include "shard/locks.h"
 
 #define TXN_LOST        "TXNLOST the transaction holds no locks here any more"
-#define TXN_WIDE_LEVEL  2            /* of walks and staged copies */
-#define TXN_OBJIDS      (1ull << 63) /* of objects that a coordinator makes; real ones come later */
-#define TXN_ROWS        (1u << 20)   /* bytes of rows in an answer, or so */
-#define TXN_OBJECTS_MAX 0x7fffu      /* in one group: an entry may have twice as many */
+#define TXN_WIDE_LEVEL  2          /* of walks and staged copies */
+#define TXN_ROWS        (1u << 20) /* bytes of rows in an answer, or so */
+#define TXN_OBJECTS_MAX 0x7fffu    /* in one group: an entry may have twice as many */
 
 struct txn_record {
     uint8_t state; /* TXN_PREPARED, TXN_DECIDED */
@@ -75,9 +75,6 @@ static inline uint64_t txn_start(const struct cmd_args *lock)
     struct reader r = reader_of(lock->v[3]);
     return reader_u64(&r);
 }
-/* Does what a transaction has prepared. Unless all is of database 0 that begins with a count for
- * each database that it writes to; the view is left in one of these. False: the view missed. */
-bool txn_take_effects(struct view *v, struct bytes effects);
 
 /* Is it one of the commands above? */
 static inline bool txn_is(const struct command *c)
@@ -101,6 +98,10 @@ bool txn_row(const struct command *c, const struct cmd_args *a, struct buf *out)
 /* May the command be evaluated now, or must it wait for locks? A LOCK takes what it asks for. False
  * too where what it asks for is not in slots [slot_lo, slot_hi). */
 bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now);
+/* Appends the locks (shard/locks.h) that keep all others from what a command of one group names. */
+void txn_items(const struct command *c, const struct cmd_args *a, struct buf *items);
+/* The effects of an APPLY whose transaction has its locks still; else nothing. */
+struct bytes txn_applies(const struct locks *l, const struct command *c, const struct cmd_args *a);
 /* It was evaluated, and nothing can undo that but the loss of the leadership. */
 void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_args *a,
                    uint64_t now);

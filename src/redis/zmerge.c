@@ -243,7 +243,12 @@ static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const c
     if (!m->limit) m->limit = UINT64_MAX;
     if (m->op != DIFF) qsort(m->order, m->source_count, sizeof *m->order, by_size);
     uint64_t walked = m->op == UNION ? UINT64_MAX : size_of(m->order[0]);
-    for (uint32_t i = 0; i < m->source_count; i++) zset_expect(&m->sources[i].c, walked);
+    uint64_t met = 0;
+    for (uint32_t i = 0; i < m->source_count; i++) {
+        zset_expect(&m->sources[i].c, walked);
+        met += size_of(m->order[i]) < walked ? size_of(m->order[i]) : walked;
+    }
+    if (!view_sorts(v, m->limit < met ? m->limit : met)) return false;
     m->op == UNION ? unite(m) : filter(m);
     if (m->count) qsort(m->entries, m->count, sizeof *m->entries, zset_compare);
     return !v->missed;

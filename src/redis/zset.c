@@ -168,6 +168,7 @@ static bool index_fill(struct collection *c, const struct zset_entry *entries, s
     struct elements_place p;
     uint8_t score[8];
     bool ok = true;
+    if (!view_sorts(e->rows->view, count)) return false;
     struct hashed *all = mem_alloc(count * sizeof *all);
     for (size_t i = 0; i < count; i++)
         all[i] = (struct hashed){hash64(entries[i].member, 0), &entries[i]};

@@ -279,6 +279,18 @@ struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t sta
     return o;
 }
 
+void locks_copy(struct locks *to, const struct locks *from)
+{
+    for (const struct lock_owner *o = from->first; o; o = o->next) {
+        if (!o->locks && !o->walks) continue;
+        struct lock_owner *copy = owner_begin(to, o->id, o->start, LOCK_OPEN);
+        copy->since_ms = o->since_ms;
+        if (o->walks) hold(to, copy, &(struct item){LOCK_GROUP});
+        for (const struct lock *k = o->locks; k; k = k->next)
+            hold(to, copy, &(struct item){k->mode, bytes_of(k->key, k->size), k->hash});
+    }
+}
+
 void locks_firm(struct lock_owner *o, uint64_t now)
 {
     if (!o->firm) o->firm_at = now;

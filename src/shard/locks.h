@@ -70,6 +70,10 @@ struct locks {
 /* {0} is empty. */
 void locks_clear(struct locks *l); /* the leadership is over: everybody is forgotten */
 
+/* `to` is empty. All who have locks, as open owners: for locks_bar (exclusive) and locks_read_by.
+ */
+void locks_copy(struct locks *to, const struct locks *from);
+
 struct lock_owner *locks_find(const struct locks *l, struct txn_id id); /* NULL: not there */
 
 enum locks_result { LOCKS_TAKEN, LOCKS_WAIT };

@@ -11,7 +11,8 @@
 #define EFFECTS_SPARE 4 /* times as much may be written, if most of it is written over */
 #define INDEX_FROM    8 /* fewer writes are searched one by one */
 #define ROW_NS        300
-#define BYTES_OF_NS   8
+#define BYTES_OF_NS   8 /* that are read */
+#define WRITE_NS      4 /* for a byte, with all that follows from it in the turn */
 
 void view_init(struct view *v)
 {
@@ -59,6 +60,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->locks = NULL;
     v->scripts = NULL;
     v->ahead = NULL;
+    v->taken = NULL;
+    v->watches_hold = false;
     v->touch = NULL;
     v->audience = NULL;
     v->events = 0;
@@ -96,6 +99,8 @@ static bool may_write(struct view *v, struct bytes key, size_t value_size)
     else if (v->effects.size - v->overwritten + key.size + value_size > v->effects_max ||
              v->effects.size / EFFECTS_SPARE > v->effects_max)
         view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
+    else if (!v->missed)
+        (void)view_work(v, WRITE_NS * value_size);
     return !v->refused;
 }
 
@@ -226,7 +231,8 @@ static void effects_room(struct view *v, struct bytes *key, struct bytes *value)
 
 void view_expect(struct view *v, size_t bytes)
 {
-    if (bytes <= v->effects_max) (void)buf_reserve(&v->effects, bytes);
+    if (bytes > v->work_max / WRITE_NS && !v->missed) view_refuse(v, VIEW_LONG);
+    if (bytes <= v->effects_max && !v->refused) (void)buf_reserve(&v->effects, bytes);
 }
 
 void view_put(struct view *v, struct bytes key, struct bytes value)

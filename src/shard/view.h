@@ -43,6 +43,7 @@ struct view;
 struct effect;        /* shard/effects.h */
 struct script_runner; /* redis/script.h */
 struct content_ahead; /* redis/content.h */
+struct made_ahead;    /* redis/made.h */
 
 typedef bool view_each(void *ctx, struct bytes key, struct bytes value);
 
@@ -89,6 +90,7 @@ struct view {
     size_t reply_max;        /* NULL after view_begin: not watched */
     struct script_runner *scripts; /* the runner's, for EVAL and its like; NULL after view_begin */
     struct content_ahead *ahead; /* what of the command is written already; NULL after view_begin */
+    const struct made_ahead *taken; /* the same of effects that were made elsewhere */
     uint32_t hits, absent, expired; /* keys that were looked up: there, not there, just over */
     uint64_t work, work_max;        /* ns, or so, that it has taken; and may (view_begin: any) */
     view_toucher *touch;            /* the runner's; NULL after view_begin: any key will do */
@@ -100,6 +102,7 @@ struct view {
     bool interactive;                /* its commands come one by one: BEGIN */
     bool locking;                    /* it is a transaction's LOCK, at a leader */
     bool coordinates;                /* its source is what groups have handed to a transaction */
+    bool watches_hold;               /* what an EXEC watches was found unchanged */
     bool scripted;                   /* a script calls the command */
     uint16_t events;  /* of keys, that are among them (redis/events.h); 0 after view_begin */
     struct buf facts; /* ... of the command that runs */
@@ -133,6 +136,11 @@ void view_refuse(struct view *v, enum view_refusal why);
 /* Says that the command is about to compute for so long, beside what it reads. False: refused, or
  * it has missed already. */
 bool view_work(struct view *v, uint64_t ns);
+/* The same before so many things are gathered and sorted. */
+static inline bool view_sorts(struct view *v, uint64_t count)
+{
+    return view_work(v, count * 25 * (uint64_t)(64 - __builtin_clzll(count | 1)));
+}
 /* Who may answer in parts should do so now. */
 static inline bool view_is_spent(const struct view *v)
 {

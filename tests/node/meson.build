@@ -57,8 +57,10 @@ foreach name : ['databases', 'guard', 'leave', 'pubsub', 'users', 'versions']
     suite: 'unit', timeout: 180)
 endforeach
 
-test('node_wide', executable('test_wide', 'test_wide.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
-  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+foreach name : ['away', 'wide']
+  test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
+    dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+endforeach
 
 test('node_pops', executable('pop_explorer', 'pop_explorer.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'explorer', timeout: 600, priority: 1)

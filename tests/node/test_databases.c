@@ -192,7 +192,7 @@ TEST(large_values_and_long_reads_keep_to_theirs)
     client_says(k, "MOVE a 4\r\nSELECT 4\r\nSTRLEN a", OK ":1\r\n" OK ":2000000\r\n");
     fill(k, 8000);
     client_says(k, "KEYS a", "*1\r\n" ONE("a"));
-    client_hears(k, "INFO turns", "reads_on_other_threads:1");
+    client_hears(k, "INFO turns", "commands_on_other_threads:1");
     buf_deinit(&set);
     cluster_deinit(&c);
 }

@@ -580,8 +580,8 @@ TEST(a_long_read_is_done_elsewhere_and_keeps_its_place_in_the_pipeline)
         a = client_open(&c, 0);
         client_say(a, "INFO turns");
         struct bytes got = client_reply(a, &info);
-        assert_true(contains(got, "reads_on_other_threads:"));
-        assert_false(contains(got, "reads_on_other_threads:0\r\n"));
+        assert_true(contains(got, "commands_on_other_threads:"));
+        assert_false(contains(got, "commands_on_other_threads:0\r\n"));
         buf_deinit(&text), buf_deinit(&expected), buf_deinit(&info);
         cluster_deinit(&c);
     }

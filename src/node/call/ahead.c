@@ -1,64 +1,84 @@
-/* What is too large for one entry of the log goes there piece by piece, ahead of its command
- * (redis/content.h): others' entries, heartbeats and votes pass between. One piece at a time, the
- * next once the last is applied and, where others are served too, as long again after that: they
- * have half of the disk.
+/* What is too large for one entry of the log goes there piece by piece, ahead of its command: a
+ * long string that is its argument (redis/content.h), or the new objects among effects that were
+ * made elsewhere (redis/made.h). Others' entries, heartbeats and votes pass between. One piece at a
+ * time, the next once the last is applied and, where others are served too, as long again after
+ * that: they have half of the disk.
  *
  * Whatever becomes of the request until its command runs, nothing has happened that anybody sees;
  * after another leadership, or elsewhere, it begins again. */
 #include "base/mem.h"
 #include "node/call/request.h"
 #include "redis/content.h"
+#include "redis/made.h"
+#include "redis/txn.h"
 
 struct ahead {
     uint32_t group, era; /* for which all this is */
-    uint32_t argument;
-    uint64_t position; /* of the last piece */
+    uint64_t position;   /* of the last piece */
     uint64_t sent_at, next_at;
     uint64_t others; /* commands done here by then */
+    size_t piece;    /* bytes */
     struct content_ahead content;
+    struct bytes effects; /* empty: it is the string */
+    struct made_ahead made;
 };
 
-bool ahead_wants(const struct command *cmd, const struct cmd_args *a, uint32_t *argument)
+struct bytes ahead_string(const struct command *cmd, const struct cmd_args *a)
 {
-    if (!(cmd->flags & CMD_STORES)) return false;
-    for (uint32_t i = cmd->first + 1u; i < a->count; i++) {
-        if (a->v[i].size <= SHARD_BATCH_MAX || a->v[i].size > COMMAND_VALUE_MAX) continue;
-        if (argument) *argument = i;
-        return true;
-    }
-    return false;
+    for (uint32_t i = cmd->first + 1u; cmd->flags & CMD_STORES && i < a->count; i++)
+        if (a->v[i].size > SHARD_BATCH_MAX && a->v[i].size <= COMMAND_VALUE_MAX) return a->v[i];
+    return (struct bytes){0};
+}
+
+static struct bytes large_effects(const struct request *r, const struct group *g,
+                                  const struct made *made)
+{
+    struct bytes effects = made ? made->effects : txn_applies(&g->locks, r->command, &r->args);
+    return effects.size > g->shard->batch_max ? effects : (struct bytes){0};
 }
 
 void ahead_free(struct request *r)
 {
+    if (r->ahead) made_ahead_deinit(&r->ahead->made);
     mem_free(r->ahead);
     r->ahead = NULL;
 }
 
-struct content_ahead *ahead_content(struct request *r)
+void ahead_tell(struct request *r, struct run_options *o)
 {
-    return r->ahead ? &r->ahead->content : NULL;
+    if (r->ahead && r->ahead->effects.size) o->taken = &r->ahead->made;
+    if (r->ahead && r->ahead->content.bytes.size) o->ahead = &r->ahead->content;
+}
+
+static bool is_written(const struct ahead *a)
+{
+    return a->content.written == a->content.bytes.size && a->made.at == a->effects.size;
 }
 
 static void write_some(void *ctx, struct view *v)
 {
-    content_ahead_write(v, ctx, SHARD_BATCH_MAX);
+    struct ahead *a = ctx;
+    if (a->effects.size)
+        made_ahead_write(v, &a->made, a->effects, a->piece);
+    else
+        content_ahead_write(v, &a->content, SHARD_BATCH_MAX);
 }
 
-bool ahead_write(struct request *r, struct group *g)
+bool ahead_write(struct request *r, struct group *g, const struct made *made)
 {
     struct node *n = g->node;
     struct ahead *a = r->ahead;
-    uint32_t argument;
-    if (!ahead_wants(r->command, &r->args, &argument)) return true;
+    struct bytes string = ahead_string(r->command, &r->args), effects = {0};
+    if (!string.size && r->writes) effects = large_effects(r, g, made);
+    if (!string.size && !effects.size) return ahead_free(r), true;
     if (!a || a->group != g->id || a->era != g->era) {
         ahead_free(r);
         a = r->ahead = mem_zalloc(sizeof *a);
-        *a = (struct ahead){.group = g->id, .era = g->era, .argument = argument};
+        *a = (struct ahead){.group = g->id, .era = g->era, .piece = g->shard->batch_max};
         a->content.slot = r->slot;
     }
-    a->content.bytes = r->args.v[a->argument]; /* they may have been copied meanwhile */
-    if (a->content.written == a->content.bytes.size) return true;
+    a->content.bytes = string, a->effects = effects; /* they may have been copied meanwhile */
+    if (is_written(a)) return true;
     if (a->position > g->shard->applied || !group_due(g, a->next_at)) return false;
     if (a->others != n->stats.evaluated && a->next_at < a->sent_at) {
         a->next_at = n->now + (n->now - a->sent_at); /* others' turn at the disk */
@@ -66,13 +86,15 @@ bool ahead_write(struct request *r, struct group *g)
         return false;
     }
 
-    struct content_ahead next = a->content;
-    struct shard_task task = {.run = write_some, .ctx = &next};
+    struct shard_task task = {.run = write_some, .ctx = a};
     uint64_t saw;
+    io_doing(n->io, "writing ahead", g->id);
     if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &saw) !=
-        SHARD_DONE)
-        return false;
-    a->content = next;
+        SHARD_DONE) {
+        ahead_free(r);
+        return n->view.refused != VIEW_LATER; /* the command will be told what is wrong */
+    }
+    if (!view_wrote(&n->view)) return true;
     a->position = saw;
     a->sent_at = n->now;
     a->others = n->stats.evaluated;

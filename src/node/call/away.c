@@ -1,4 +1,4 @@
-/* Reads that take long. A command is a function of a view, and one that only reads may as well run
+/* Commands that take long. A command is a function of a view, so it may as well run
  * on another thread over a state that stands still: so who walks a million keys or fields, or
  * compares two long texts, holds up nobody.
  *
@@ -10,19 +10,23 @@
  * A transaction's client may have been told that it is committed while its effects are not in that
  * state yet, but in that state are those of who came after it. So whoever is prepared there bars
  * the keys that the read names, and it begins again; that its keys were free at the leader does not
- * say so, for that knows of effects that are not applied (seed 70000044). */
+ * say so, for that knows of effects that are not applied (seed 70000044).
+ *
+ * One that writes (or an EXEC) is a transaction whose coordinator is the leader itself. It locks
+ * its keys first, in the turn in which what it watches was looked at; others go on reading them.
+ * Its effects are done by an evaluation like any other, if it has the locks still; else it begins
+ * again, as old as it was. */
 #include "node/call/request.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
+#include "redis/events.h"
 #include "redis/fields.h"
 #include "redis/object.h"
 #include "redis/txn.h"
 #include "shard/effects.h"
 #include "shard/keys.h"
-
-#define WORK_MAX (10000 * MS) /* as long as an answer is waited for */
 
 /* ---- rows lent to a command, until it ends ---- */
 
@@ -67,32 +71,55 @@ void lent_free(struct lent *l)
 struct away {
     struct users *users; /* held: the node may get others meanwhile */
     struct request *r;
-    uint32_t era; /* in which what follows was looked at */
+    struct group *group;
+    uint32_t era;     /* in which what follows was looked at */
+    struct txn_id id; /* that has its locks; seq 0: it is a read */
+    struct made made; /* view NULL: not yet */
     uint64_t after;
     struct space_pin *state; /* NULL: that is not applied yet */
     struct hold hold;
-    uint16_t slot_lo, slot_hi;
-    int64_t now_ms, keys;
+    uint16_t slot_lo;
+    int64_t now_ms;
     uint64_t seed;
-    size_t room, wanted; /* for the reply, by it */
+    size_t wanted; /* by the reply */
     /* whoever reads */
     struct budget_work job;
     struct view view;
+    struct buf reply;
     struct lent lent;
+    struct locks locks; /* beside a read: who may keep a key from expiring */
     struct engine_iter *scan;
     struct buf lo, hi; /* of the group's rows */
-    bool begun, failed, barred;
+    bool failed, barred, watches_hold;
 };
+
+static void state_free(struct away *a)
+{
+    if (a->state) space_pin_end(a->state, a->scan);
+    space_pin_free(a->state);
+    a->state = NULL;
+}
+
+static struct lock_owner *owner_of(const struct away *a)
+{
+    return a->id.seq ? locks_find(&a->group->locks, a->id) : NULL;
+}
 
 void away_free(struct request *r)
 {
     struct away *a = r->away;
     if (!a) return;
+    if (owner_of(a)) {
+        locks_drop(&a->group->locks, owner_of(a));
+        group_signal(a->group, CAUSE_LOCK);
+    }
+    if (a->made.view) ahead_free(r);
+    buf_deinit(&a->reply);
+    locks_clear(&a->locks);
     lent_free(&a->lent);
-    if (a->state) space_pin_end(a->state, a->scan);
-    space_pin_free(a->state);
+    state_free(a);
     buf_deinit(&a->lo), buf_deinit(&a->hi);
-    if (a->begun) view_deinit(&a->view);
+    view_deinit(&a->view);
     users_release(a->users);
     mem_free(a);
     r->away = NULL;
@@ -146,7 +173,7 @@ static bool is_barred(struct away *a)
     const struct request *r = a->r;
     struct locks prepared = {0};
     struct buf lo = {0}, hi = {0};
-    if (r->command->flags & CMD_WALK || MUTANT(MUTANT_AWAY_UNDECIDED)) return false;
+    if (a->id.seq || r->command->flags & CMD_WALK || MUTANT(MUTANT_AWAY_UNDECIDED)) return false;
     keys_kind(&lo, a->slot_lo, KEYS_TXN);
     keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
     (void)source_range(a, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &prepared);
@@ -156,23 +183,24 @@ static bool is_barred(struct away *a)
     return barred;
 }
 
+/* Keys that it has not named are for a coordinator to lock. */
+static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
+{
+    (void)ctx, (void)key, (void)writes;
+    v->refused = VIEW_FOREIGN;
+    return false;
+}
+
 static void run(void *ctx)
 {
     struct away *a = ctx;
     struct request *r = a->r;
     struct view *v = &a->view;
-    struct reply out = {&r->reply, r->version};
+    struct reply out = {&a->reply, r->version};
     a->barred = is_barred(a);
     if (a->barred || a->failed) return;
-    view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed, 0,
-               a->slot_lo, a->slot_hi);
-    v->db = r->db;
-    v->user = users_holder(a->users, r->ticket);
-    v->keys = a->keys;
-    v->work_max = WORK_MAX;
-    v->reply = &r->reply;
-    v->reply_max = a->room;
-    r->command->fn(v, &r->args, &out);
+    a->id.seq ? command_run(r->command, v, &r->args, &out) : r->command->fn(v, &r->args, &out);
+    if (!v->missed) view_compact(v);
     lent_free(&a->lent); /* the reply may wait for long */
     a->wanted = seat_reply_wants(v, 0);
 }
@@ -236,19 +264,26 @@ static void done(void *ctx)
         away_free(r);
         return;
     }
-    if (a->barred) {
+    if (a->barred || a->view.refused == VIEW_LOCKED) {
         away_free(r);
         group_signal(g, CAUSE_ANY); /* again */
         return;
     }
-    if (a->view.refused == VIEW_REPLY_TOO_LARGE && a->room < REPLY_MAX) {
+    if (a->id.seq && !a->job.starved && !a->failed) {
+        a->made = (struct made){&a->view, buf_bytes(&a->view.effects), &a->reply};
+        if (a->view.refused) a->made.effects.size = 0;
+        state_free(a);
+        group_signal(g, CAUSE_ANY);
+        return;
+    }
+    if (a->view.refused == VIEW_REPLY_TOO_LARGE && a->view.reply_max < REPLY_MAX) {
         n->reply_wanted = a->wanted;
         away_free(r);
         room_lacks(r);
         return;
     }
+    buf_clear(&r->reply);
     if (a->job.starved || a->failed || a->view.refused) {
-        buf_clear(&r->reply);
         n->stats.refused_memory += a->job.starved;
         if (a->job.starved)
             reply_error(&out, TEXT_MEMORY);
@@ -260,6 +295,10 @@ static void done(void *ctx)
         away_free(r);
         group_signal(g, CAUSE_ANY); /* again */
         return;
+    } else {
+        buf_deinit(&r->reply);
+        r->reply = a->reply;
+        a->reply = (struct buf){0};
     }
     r->hold = a->hold;
     seat_count(n, r->command, &a->view);
@@ -270,48 +309,79 @@ static void done(void *ctx)
 
 /* ---- the state ---- */
 
-static struct away *away_new(struct request *r, const struct group *g)
+static struct away *away_new(struct request *r, struct group *g)
 {
-    struct away *a = mem_zalloc(sizeof *a);
-    *a = (struct away){.r = r, .era = g->era, .after = g->shard->written_high};
+    struct away *a = r->away = mem_zalloc(sizeof *a);
+    *a = (struct away){.r = r, .group = g, .era = g->era, .after = g->shard->written_high};
     return a;
+}
+
+bool away_lock(struct request *r, struct group *g)
+{
+    if (!r->age) r->age = txn_age(g->node);
+    struct lock_owner *o = txn_lock_here(g, r->age, r->command, &r->args);
+    if (!o) return false;
+    struct away *a = away_new(r, g);
+    a->id = o->id;
+    a->now_ms = o->since_ms = g->node->view.now_ms;
+    a->watches_hold = g->node->view.watches_hold;
+    if (MUTANT(MUTANT_MADE_EARLY)) a->after = 0;
+    return true;
+}
+
+bool away_has_locks(struct request *r, struct group *g)
+{
+    const struct away *a = r->away;
+    bool locks = owner_of(a) || MUTANT(MUTANT_MADE_UNLOCKED);
+    if (a->group != g || a->era != g->era || (a->id.seq && !locks)) away_free(r);
+    return r->away && a->id.seq;
+}
+
+const struct made *away_made(const struct request *r)
+{
+    return r->away && r->away->made.view ? &r->away->made : NULL;
 }
 
 static void keep_state(struct away *a, struct group *g)
 {
     struct shard *s = g->shard;
+    struct view *v = &a->view;
     a->state = space_pin_new(s->space);
     a->hold = group_hold(g, 0, false);
     a->hold.upto = s->applied;
     a->slot_lo = s->slot_lo;
-    a->slot_hi = s->slot_hi;
     keys_slot(&a->lo, s->slot_lo);
     keys_slot(&a->hi, s->slot_hi);
-    users_release(a->users);
-    a->users = g->node->access.users;
-    a->users->holders++;
-    a->now_ms = group_time_ms(g);
-    a->keys = tally_of(&s->tally, a->r->db).keys;
     a->seed = prng_u64(&g->node->random);
+    view_begin(v, &(struct view_source){source_get, source_range, a}, a->now_ms, a->seed,
+               MADE_OBJIDS, s->slot_lo, s->slot_hi);
+    a->users = seat_equip_away(g->node, a->r->ticket, v);
+    v->db = a->r->db;
+    v->keys = tally_of(&s->tally, v->db).keys;
+    v->reply = &a->reply;
+    v->reply_max = room_now(a->r);
+    if (a->id.seq) {
+        v->touch = touch;
+        v->watches_hold = a->watches_hold;
+        v->effects_max = s->effects_max;
+    } else {
+        v->events = 0; /* they come of `expire` */
+        v->locks = &a->locks;
+    }
 }
 
 void away_look(struct request *r, struct group *g)
 {
-    if (r->away && r->away->era != g->era) away_free(r);
-    if (!r->away) r->away = away_new(r, g);
     struct away *a = r->away;
-    if (g->shard->applied < a->after) return;
-    if (!a->state) keep_state(a, g);
-    if (!space_pin_settle(a->state)) { /* its memory is written to: until it is flushed */
-        (void)group_flush(g);
-        if (!space_pin_settle(a->state)) return;
+    if (!a) { /* who locks a key later finds it expired too, if this does */
+        a = away_new(r, g);
+        a->now_ms = group_time_ms(g);
+        locks_copy(&a->locks, &g->locks);
     }
-    buf_clear(&r->reply);
-    view_init(&a->view);
-    a->begun = true;
-    a->room = room_now(r);
+    if (g->shard->applied < a->after) return;
+    keep_state(a, g);
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .asked = true};
     r->state = REQUEST_FETCHING;
-    g->node->stats.reads_away++;
+    g->node->stats.away++;
     budget_work(g->node, &a->job);
 }

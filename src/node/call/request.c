@@ -284,6 +284,7 @@ void request_done(struct request *r)
     if (r->command->flags & CMD_LIBRARY && r->writes) n->scripts.changed_at = n->now;
     if (r->traced && r->state != REQUEST_FORWARDED) wrap_traced(r);
     r->state = REQUEST_DONE;
+    if (r->away) away_free(r);
     order_passes(r);
     list_remove(&r->link);
     unmap(r);
@@ -506,6 +507,8 @@ void request_evaluated(struct request *r)
 static enum attempt goes_away(struct request *r, struct group *g)
 {
     r->lengthy = true;
+    r->barred = !seat_may_read_away(r->command) && !away_lock(r, g);
+    if (r->barred) return waits_for(r, g, CAUSE_LOCK);
     group_signal(g, CAUSE_ANY);
     return ATTEMPT_WAITS;
 }
@@ -518,9 +521,54 @@ static bool heeds_budget(const struct request *r)
     return !(r->command->flags & (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP));
 }
 
+static enum ran run(struct request *r, struct group *g)
+{
+    const struct made *made = away_made(r);
+    uint16_t node = r->client ? r->node->identity.node : r->origin;
+    struct run_options o = {.version = r->version,
+                            .db = r->db,
+                            .block = r->misses >= MISSES_MAX || made,
+                            .room = room_now(r),
+                            .ticket = r->ticket,
+                            .writer =
+                                seat_writer(node, r->client ? r->client->id : r->origin_client),
+                            .lengthy = r->lengthy,
+                            .made = made};
+    ahead_tell(r, &o);
+    buf_clear(&r->reply);
+    enum ran ran = seat_run(g, r->command, &r->args, o, &r->reply, &r->hold);
+    if (made) away_free(r);
+    return ran;
+}
+
+static enum attempt evaluate(struct request *r, struct group *g)
+{
+    struct node *n = r->node;
+    switch (run(r, g)) {
+    case RAN_MISSED:
+        if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
+        request_fetch(r, g);
+        return ATTEMPT_WAITS;
+    case RAN_LONG: return goes_away(r, g);
+    case RAN_LOCKED: r->barred = true; return waits_for(r, g, CAUSE_LOCK);
+    case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
+    case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
+    case RAN_LATER: return ATTEMPT_WAITS;
+    case RAN_FOREIGN: went_abroad(r); return ATTEMPT_OVER;
+    case RAN_DONE: break;
+    }
+    if (await_is_word(r->command, buf_bytes(&r->reply))) r->hold = HOLD_NONE;
+    if (n->now > r->came && !r->command->awaits && !(r->command->flags & CMD_INTERNAL))
+        spans_add(&n->usage.queue, (n->now - r->came) / 1000);
+    request_notices(r, buf_bytes(&n->view.notices));
+    request_evaluated(r);
+    return ATTEMPT_OVER;
+}
+
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
+    bool locked = r->away && away_has_locks(r, g);
     r->barred = false;
     if (!group_begins(g) && !txn_answers_sealed(g, r->command))
         return waits_for(r, g, CAUSE_LEADER);
@@ -541,46 +589,16 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return ATTEMPT_OVER;
     }
     if (r->writes && !group_can_write(g)) return waits_for(r, g, CAUSE_APPLIED);
-    if (!txn_may_run(g, r->command, &r->args, r->came)) {
+    if (!locked && !txn_may_run(g, r->command, &r->args, r->came)) {
         r->barred = !txn_is(r->command);
         return waits_for(r, g, CAUSE_LOCK);
     }
     (void)waits_for(r, g, r->wait_replicas ? CAUSE_REPLICAS : CAUSE_APPLIED);
     if (r->wait_replicas) return wait_evaluate(r, g, n->now >= r->deadline);
-    if (!ahead_write(r, g)) return ATTEMPT_WAITS;
+    if (!ahead_write(r, g, away_made(r))) return ATTEMPT_WAITS;
     if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
-    if (r->lengthy) {
-        away_look(r, g);
-        return ATTEMPT_WAITS;
-    }
-    buf_clear(&r->reply);
-    struct run_options o = {r->version,
-                            r->db,
-                            r->misses >= MISSES_MAX,
-                            room_now(r),
-                            ahead_content(r),
-                            r->ticket,
-                            r->client ? seat_writer(n->identity.node, r->client->id)
-                                      : seat_writer(r->origin, r->origin_client)};
-    switch (seat_run(g, r->command, &r->args, o, &r->reply, &r->hold)) {
-    case RAN_MISSED:
-        if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
-        request_fetch(r, g);
-        return ATTEMPT_WAITS;
-    case RAN_LONG: return goes_away(r, g);
-    case RAN_LOCKED: r->barred = true; return waits_for(r, g, CAUSE_LOCK);
-    case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
-    case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
-    case RAN_LATER: return ATTEMPT_WAITS;
-    case RAN_FOREIGN: went_abroad(r); return ATTEMPT_OVER;
-    case RAN_DONE: break;
-    }
-    if (await_is_word(r->command, buf_bytes(&r->reply))) r->hold = HOLD_NONE;
-    if (n->now > r->came && !r->command->awaits && !(r->command->flags & CMD_INTERNAL))
-        spans_add(&n->usage.queue, (n->now - r->came) / 1000);
-    request_notices(r, buf_bytes(&n->view.notices));
-    request_evaluated(r);
-    return ATTEMPT_OVER;
+    bool away = locked ? !away_made(r) : r->lengthy && seat_may_read_away(r->command);
+    return away ? (away_look(r, g), ATTEMPT_WAITS) : evaluate(r, g);
 }
 
 static void request_fetched(void *ctx, struct space_fetch *f)
@@ -737,7 +755,7 @@ static void request_try(struct request *r, struct group *g)
     }
     const struct request *asked = r->parent ? r->parent : r;
     if (asked->client && request_follows(asked->client, asked))
-        return (void)waits_for(r, g, CAUSE_TURN);
+        return away_free(r), (void)waits_for(r, g, CAUSE_TURN); /* it may want my keys */
     if (r->parent) r->parent->begun = true;
     if (r->client && r->sent && !regains_its_turn(r)) {
         request_status(r, WIRE_NOT_DONE);
@@ -745,6 +763,7 @@ static void request_try(struct request *r, struct group *g)
     }
     if (group_serves(g)) {
         bool unread = r->large || (r->client && !client_takes(r->client, r));
+        if (unread && r->age) away_free(r); /* nobody else waits for a client */
         (void)(unread ? waits_for(r, g, CAUSE_READER) : request_evaluate(r, g));
         return;
     }

@@ -83,8 +83,9 @@ struct request {
                              has gone; or NULL */
 
     struct space_fetch fetch;
-    bool lengthy;        /* a read that takes long: it is done off the reactor */
+    bool lengthy;        /* it takes long: it is done off the reactor */
     struct away *away;   /* ... and as far as that is; NULL: not begun (away.c) */
+    uint64_t age;        /* ... as a transaction's, if it needs locks for that; 0: none yet */
     struct ahead *ahead; /* what is written of it before it runs; NULL: nothing (ahead.c) */
 
     struct blocked *blocked; /* its client waits, or waited, for a key (block.c); else NULL */
@@ -203,10 +204,10 @@ void request_status(struct request *r, enum wire_status status);
 
 /* ---- ahead.c ---- */
 /* Of what is too large for one entry. ahead_write, each time that the leader looks at it.
- * True: the command may run, with ahead_content. */
-bool ahead_wants(const struct command *cmd, const struct cmd_args *a, uint32_t *argument);
-bool ahead_write(struct request *r, struct group *g);
-struct content_ahead *ahead_content(struct request *r);
+ * True: the command may run, with what ahead_tell adds to its options. */
+struct bytes ahead_string(const struct command *cmd, const struct cmd_args *a); /* or nothing */
+bool ahead_write(struct request *r, struct group *g, const struct made *made);  /* away_made */
+void ahead_tell(struct request *r, struct run_options *o);
 void ahead_free(struct request *r);
 
 /* ---- away.c ---- */
@@ -221,6 +222,12 @@ void lent_free(struct lent *l);
 /* One step toward it, for a `lengthy` request in its group's waiting list that could be evaluated
  * now. Its arguments must be its own. */
 void away_look(struct request *r, struct group *g);
+/* One that does more than read has just been found to take long: locks its keys. False: it must
+ * wait for that. */
+bool away_lock(struct request *r, struct group *g);
+/* Has it them still? If not, all that was done for it is dropped. */
+bool away_has_locks(struct request *r, struct group *g);
+const struct made *away_made(const struct request *r); /* NULL: not yet; good until away_free */
 void away_free(struct request *r); /* what there is of it; nothing is under way */
 
 /* ---- park.c ---- */

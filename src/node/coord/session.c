@@ -164,7 +164,7 @@ static void command_start(struct transaction *t)
     t->round++;
     t->fetches = t->found = 0;
     t->spent = 0;
-    t->finds_keys = false;
+    t->finds_keys = t->lengthy = false;
     map_deinit(&t->missed);
     if (t->r->command->fn)
         transaction_plan_more(t);

@@ -19,12 +19,6 @@
 #define LOCK_ITEMS                                                                                 \
     1000 /* that are asked for at once: the leader locks and reads them in one turn */
 
-static struct txn_id new_id(struct node *n)
-{
-    uint64_t life = n->identity.incarnation & ((1ull << 48) - 1);
-    return (struct txn_id){(uint64_t)n->identity.node << 48 | life, ++n->txn_seq};
-}
-
 /* ---- making and ending ---- */
 
 static void transaction_free(struct transaction *t)
@@ -38,6 +32,7 @@ static void transaction_free(struct transaction *t)
     if (t->trace) txn_trace_end(t);
     if (t->r) t->r->keeper = NULL;
     alarm_clear(&t->node->alarms, &t->look);
+    transaction_away_free(t);
     rows_free(t->rows);
     buf_deinit(&t->notices);
     buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
@@ -80,7 +75,7 @@ struct transaction *transaction_new(struct node *n, struct request *r)
     t->node = n;
     t->look.ring = look;
     transaction_take(t, r);
-    t->id = new_id(n);
+    t->id = txn_new_id(n);
     t->began_at = n->now;
     t->rows = rows_new();
     t->seed = prng_u64(&n->random);
@@ -395,7 +390,11 @@ static void on_effect(void *ctx, const struct txn_effect *fx);
 
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part)
 {
-    txn_step(&t->machine, &(struct txn_event){event, part}, on_effect, t);
+    ASSERT(!t->away || event == TXN_EV_GIVE_UP);
+    if (t->away)
+        t->given_up = true;
+    else
+        txn_step(&t->machine, &(struct txn_event){event, part}, on_effect, t);
 }
 
 /* ---- carrying it out ---- */
@@ -410,6 +409,13 @@ void transaction_refuse(struct transaction *t)
     t->r->refused = true;
     transaction_answer(t);
     transaction_event(t, TXN_EV_REFUSED, 0);
+}
+
+void transaction_refuse_with(struct transaction *t, const char *text)
+{
+    buf_clear(&t->reply);
+    reply_error(&(struct reply){&t->reply, t->r->version}, text);
+    transaction_refuse(t);
 }
 
 void transaction_retry(struct transaction *t)
@@ -535,16 +541,6 @@ static void look(struct alarm *a)
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)
         if (times[i] > n->now) transaction_look_at(t, times[i]);
     transaction_end_if_over(t);
-}
-
-/* Later than whatever this node has heard of: clocks may differ by hours, and a node whose clock is
- * behind would else be the older one for ever (Lamport, "Time, Clocks, and the Ordering of Events
- * in a Distributed System", 1978). */
-uint64_t txn_age(struct node *n)
-{
-    uint64_t wall = (uint64_t)n->wall_ms << 20;
-    n->txn_clock = wall > n->txn_clock ? wall : n->txn_clock + 1;
-    return n->txn_clock;
 }
 
 /* The request has its own end. */

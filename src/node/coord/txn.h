@@ -60,10 +60,15 @@ struct transaction {
     uint32_t used; /* ... and before that, to so many that are */
     uint32_t evaluations;
     /* Of the command that is evaluated: */
-    uint64_t spent;    /* ns, in evaluations */
-    bool finds_keys;   /* it comes to keys by itself, as scripts do */
-    uint32_t found;    /* ... so many locks were asked for in that way */
-    struct map missed; /* hash of a collection -> how often a row of it was */
+    uint64_t spent;        /* ns, in evaluations */
+    bool finds_keys;       /* it comes to keys by itself, as scripts do */
+    uint32_t found;        /* ... so many locks were asked for in that way */
+    bool lengthy;          /* it is evaluated on another thread: */
+    struct txn_away *away; /* ... now; */
+    bool given_up;         /* ... meanwhile */
+    struct view_mark mark; /* of an open one: before the evaluation, */
+    struct prng random;    /* ... to come to the same keys again */
+    struct map missed;     /* hash of a collection -> how often a row of it was */
     struct buf reply, error, notices;
     struct {
         struct buf row, lo, hi, ahead;
@@ -106,15 +111,22 @@ void transaction_evaluate(struct transaction *t);
 /* Asks all groups at once for the locks of this round. False: there are none. */
 bool transaction_lock_round(struct transaction *t);
 void transaction_open_view(struct transaction *t);
+/* The three steps of an evaluation on another thread, over t->view or a view that is new: */
+void transaction_equip(struct transaction *t, struct view *v);
+void transaction_run(struct transaction *t, struct view *v);
+void transaction_ran_away(struct transaction *t, struct view *v);
+
+/* txn_away.c: has them done. */
+void transaction_go_away(struct transaction *t);
+void transaction_away_free(struct transaction *t); /* the node ends */
 
 /* txn.c */
 struct transaction *transaction_new(struct node *n, struct request *r);
 void transaction_end_if_over(struct transaction *t);
-/* Of one that begins now. */
-uint64_t txn_age(struct node *n);
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part);
 /* It cannot be done: answers the error that is in `reply`, or tries again; and lets go of all. */
 void transaction_refuse(struct transaction *t);
+void transaction_refuse_with(struct transaction *t, const char *error);
 void transaction_retry(struct transaction *t);
 /* `reply` is what the client is told of its command. */
 void transaction_answer(struct transaction *t);

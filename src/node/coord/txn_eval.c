@@ -27,24 +27,6 @@
 #define GUESS_AFTER       4   /* keys that a script has used: who needs few gets just those */
 #define GUESS_TIMES       16u /* as many locks may be asked for, on a guess (script/scout.c) */
 
-static void run(struct transaction *t, struct view *v, struct reply *out)
-{
-    const struct request *r = t->r;
-    struct cmd_args a = r->args, request;
-    struct bytes *copy = NULL;
-    if (once_request(r->command, &a, &request)->kind == CMD_IS_BATCH) {
-        copy = mem_alloc(a.count * sizeof *copy);
-        memcpy(copy, a.v, a.count * sizeof *copy);
-        copy[request.v - a.v + 2] = (struct bytes){0}; /* watches: looked at by those who know */
-        a.v = copy;
-    }
-    if (t->nil)
-        once_nil(v, &a, out);
-    else
-        command_run(r->command, v, &a, out);
-    mem_free(copy);
-}
-
 /* A key that was only to be read is written to: it has expired, and whoever meets it deletes it.
  * Looks at the effects from `from` on. UINT32_MAX: none. */
 static uint32_t upgrade(struct transaction *t, const struct view *v, size_t from)
@@ -98,13 +80,6 @@ static void split_effects(struct transaction *t, const struct view *v)
         effect_copy(&t->part[i].effects, &e);
         t->state[i].writes = true;
     }
-}
-
-static void refuse(struct transaction *t, const char *text)
-{
-    buf_clear(&t->reply);
-    reply_error(&(struct reply){&t->reply, t->r->version}, text);
-    transaction_refuse(t);
 }
 
 /* How often rows of this one's collection were missing, one by one, in this command. */
@@ -166,9 +141,9 @@ static void fetch_more(struct transaction *t, const struct view *v)
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
         i = transaction_part_of(t, t->node->slot_group[be16_get(lo.data)]);
     if (rows_bytes(t->rows) > ROWS_MAX) {
-        refuse(t, "ERR the transaction reads more than 128 MiB; do it in parts");
+        transaction_refuse_with(t, "ERR the transaction reads more than 128 MiB; do it in parts");
     } else if (!budget_left(t->node)) {
-        refuse(t, TEXT_MEMORY);
+        transaction_refuse_with(t, TEXT_MEMORY);
     } else if (i == t->parts) {
         transaction_retry(t); /* the map has changed meanwhile */
     } else {
@@ -201,7 +176,7 @@ static void fetch_first_pages(struct transaction *t, struct bytes first)
 
 static bool fits(const struct transaction *t, const struct view *v)
 {
-    if (v->objid_next - TXN_OBJIDS > TXN_OBJECTS_MAX) return false;
+    if (v->objid_next - MADE_OBJIDS > TXN_OBJECTS_MAX) return false;
     for (uint32_t i = 0; i < t->parts; i++)
         if (t->part[i].effects.size + t->part[i].items.size + RECORD_SPARE > t->node->effects_max)
             return false;
@@ -253,9 +228,10 @@ static void go_on(struct transaction *t, const struct view *v)
     uint64_t most = SCRIPT_TRIES_TIME * script_engine_limits(t->node->scripts.engine)->time_ns;
     if (!t->finds_keys) most = TRIES_TIME;
     if (t->spent > most || ++t->fetches > FETCHES_MAX)
-        refuse(t, "ERR the transaction came to too many keys that it had not declared, or parts of "
-                  "large values, one after another; nothing was changed: declare keys, or do it in "
-                  "parts");
+        transaction_refuse_with(
+            t, "ERR the transaction came to too many keys that it had not declared, or parts of "
+               "large values, one after another; nothing was changed: declare keys, or do it in "
+               "parts");
     else if (t->wants)
         (void)transaction_lock_round(t);
     else if (walk_is_first(buf_bytes(&v->miss_lo)) && t->node->group_count <= WALK_AT_ONCE &&
@@ -299,15 +275,16 @@ static bool is_overtaken(const struct transaction *t)
 
 static void vote(struct transaction *t, const struct view *v)
 {
-    if (t->roams && is_overtaken(t)) return refuse(t, TEXT_OVERTAKEN);
+    if (t->roams && is_overtaken(t)) return transaction_refuse_with(t, TEXT_OVERTAKEN);
     if (t->view || t->roams) transaction_put_all_items(t);
     split_effects(t, v);
     buf_append_bytes(&t->notices, buf_bytes(&v->notices));
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);
     else
-        refuse(t, "ERR the transaction would write too much in one group; nothing was changed, do "
-                  "it in parts");
+        transaction_refuse_with(
+            t, "ERR the transaction would write too much in one group; nothing was changed, do "
+               "it in parts");
 }
 
 static void reply_refused(struct transaction *t, const struct view *v)
@@ -316,60 +293,11 @@ static void reply_refused(struct transaction *t, const struct view *v)
     seat_reply_refused(&(struct reply){&t->reply, t->r->version}, v, WRITES_MAX);
 }
 
-static void view_run(struct transaction *t, struct view *v)
-{
-    struct reply out = {&t->reply, t->r->version};
-    buf_clear(&t->reply);
-    v->now_ms = t->now_ms;
-    v->effects_max = WRITES_MAX;
-    v->reply = &t->reply;
-    v->reply_max = REPLY_MAX;
-    v->scripts = script_engine_runner(t->node->scripts.engine);
-    node_equip(t->node, t->r->ticket, v);
-    v->db = t->r->db;
-    v->touch = touch;
-    v->coordinates = true;
-    v->interactive = t->view;
-    v->touch_ctx = t;
-    t->wants = false;
-    t->used = 0;
-    t->evaluations++;
-    uint64_t before = io_now(t->node->io);
-    run(t, v, &out);
-    t->spent += io_now(t->node->io) - before;
-    if (t->trace) txn_trace_evaluated(t, v->missed ? "rows are missing" : "all commands are done");
-    if (t->reply.size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
-    if (!t->wants) return;
-    ASSERT(v->missed);         /* INV-SCRIPT-4 */
-    v->refused = VIEW_ALLOWED; /* what is in the plan must be locked, whatever comes of it */
-}
-
 static void view_open(struct transaction *t, struct view *v)
 {
     struct view_source source = rows_source(t->rows);
-    view_begin(v, &source, t->now_ms, t->seed, TXN_OBJIDS, 0, SLOT_COUNT);
+    view_begin(v, &source, t->now_ms, t->seed, MADE_OBJIDS, 0, SLOT_COUNT);
 }
-
-static void evaluate_all(struct transaction *t)
-{
-    struct view *v = &t->node->view;
-    view_open(t, v);
-    view_run(t, v);
-    uint32_t more = v->missed ? UINT32_MAX : upgrade(t, v, 0);
-    if (v->refused) {
-        reply_refused(t, v);
-        transaction_refuse(t);
-    } else if (v->missed) {
-        go_on(t, v);
-    } else if (more != UINT32_MAX) {
-        lock_more(t, more);
-    } else {
-        if (t->parts == 1) script_note_abroad(t->node, t->r->command, &t->r->args, false);
-        vote(t, v);
-    }
-}
-
-/* ---- an open one ---- */
 
 void transaction_open_view(struct transaction *t)
 {
@@ -378,25 +306,88 @@ void transaction_open_view(struct transaction *t)
     view_open(t, t->view);
 }
 
-/* One command, over what those before it have written. What is refused is as if it had not been
- * said. */
-static void evaluate_one(struct transaction *t)
+void transaction_equip(struct transaction *t, struct view *v)
 {
-    struct view *v = t->view;
-    struct view_mark before = view_mark(v);
-    struct prng random = v->random;
-    view_run(t, v);
-    bool missed = v->missed && !v->refused;
-    uint32_t more = v->missed ? UINT32_MAX : upgrade(t, v, before.effects);
-    if (v->refused) reply_refused(t, v);
-    if (v->missed || more != UINT32_MAX) view_rewind(v, before);
-    if (missed || more != UINT32_MAX) v->random = random; /* to come to the same keys again */
-    if (missed)
-        go_on(t, v);
-    else if (more != UINT32_MAX)
-        lock_more(t, more);
-    else
-        transaction_answer(t);
+    if (!t->view) view_open(t, v);
+    t->mark = view_mark(v);
+    t->random = v->random;
+    buf_clear(&t->reply);
+    v->now_ms = t->now_ms;
+    v->effects_max = WRITES_MAX;
+    v->work = 0;
+    v->work_max = UINT64_MAX;
+    v->reply = &t->reply;
+    v->reply_max = REPLY_MAX;
+    v->scripts = script_engine_runner(t->node->scripts.engine);
+    node_equip(t->node, t->r->ticket, v);
+    v->db = t->r->db;
+    v->touch = touch;
+    v->coordinates = v->watches_hold = true;
+    v->interactive = t->view;
+    v->touch_ctx = t;
+    t->wants = false;
+    t->used = 0;
+    t->evaluations++;
+}
+
+void transaction_run(struct transaction *t, struct view *v)
+{
+    const struct request *r = t->r;
+    struct reply out = {&t->reply, r->version};
+    t->nil ? once_nil(v, &r->args, &out) : command_run(r->command, v, &r->args, &out);
+    if (t->reply.size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
+}
+
+/* What the command of an open one did is as if it had not been said. */
+static void take_back(struct transaction *t, bool comes_again)
+{
+    if (!t->view) return;
+    view_rewind(t->view, t->mark);
+    if (comes_again) t->view->random = t->random;
+}
+
+static void ran(struct transaction *t, struct view *v)
+{
+    if (t->trace) txn_trace_evaluated(t, v->missed ? "rows are missing" : "all commands are done");
+    if (v->refused) {
+        reply_refused(t, v);
+        take_back(t, false);
+        return t->view ? transaction_answer(t) : transaction_refuse(t);
+    }
+    if (v->missed) return take_back(t, true), go_on(t, v);
+    uint32_t more = upgrade(t, v, t->mark.effects);
+    if (more != UINT32_MAX) return take_back(t, true), lock_more(t, more);
+    if (t->view) return transaction_answer(t);
+    if (t->parts == 1) script_note_abroad(t->node, t->r->command, &t->r->args, false);
+    vote(t, v);
+}
+
+/* The command, or EXEC with all of its own; of an open one over what those before it have written.
+ * bounded: if it takes long, it goes to another thread. */
+static void evaluate(struct transaction *t, bool bounded)
+{
+    struct node *n = t->node;
+    struct view *v = t->view ? t->view : &n->view;
+    uint64_t before = io_now(n->io);
+    transaction_equip(t, v);
+    if (bounded) v->work_max = seat_work_max(n, t->r->command, &t->r->args);
+    transaction_run(t, v);
+    t->spent += io_now(n->io) - before;
+    if (t->wants) {
+        ASSERT(v->missed);         /* INV-SCRIPT-4 */
+        v->refused = VIEW_ALLOWED; /* what is in the plan must be locked, whatever comes of it */
+    }
+    if (v->refused != VIEW_LONG || !bounded) return ran(t, v);
+    take_back(t, true);
+    t->lengthy = true;
+    transaction_go_away(t);
+}
+
+void transaction_ran_away(struct transaction *t, struct view *v)
+{
+    if (v->refused != VIEW_LOCKED) return ran(t, v);
+    take_back(t, true);
+    evaluate(t, false); /* as far as the keys that it lacks */
 }
 
 static void commit(struct transaction *t)
@@ -407,6 +398,7 @@ static void commit(struct transaction *t)
     enum view_result done = VIEW_ABSENT;
     buf_clear(&t->reply);
     v->reply = NULL;
+    v->work_max = UINT64_MAX;
     v->db = t->r->db;
     node_equip(t->node, t->r->ticket, v);
     if (t->token.size)
@@ -429,10 +421,10 @@ void transaction_evaluate(struct transaction *t)
 {
     io_doing(t->node->io, t->r->command->name, UINT32_MAX);
     if (t->node->wall_ms > t->now_ms) t->now_ms = t->node->wall_ms;
-    if (t->view && t->r->command->fn)
-        evaluate_one(t);
-    else if (t->view)
+    if (t->view && !t->r->command->fn)
         commit(t);
+    else if (t->lengthy)
+        transaction_go_away(t);
     else
-        evaluate_all(t);
+        evaluate(t, true);
 }

@@ -63,8 +63,8 @@ struct append_mark { /* which of a group's appends a log record was */
 struct node_stats {
     uint64_t commands, connections, rejected, forwarded, forwarded_in, evaluated, misses, entries,
         effects_bytes;
-    uint64_t reads_away, reads_stale, not_done, unknown, bad_frames, reads_lease, reads_quorum,
-        elections, learned, refused_full, refused_memory, expired, snapshots_sent, snapshots_taken;
+    uint64_t away, reads_stale, not_done, unknown, bad_frames, reads_lease, reads_quorum, elections,
+        learned, refused_full, refused_memory, expired, snapshots_sent, snapshots_taken;
     uint64_t keys_found, keys_absent; /* by commands that only read */
     uint64_t net_in, net_out;
     uint64_t denied[DENIED_AUTH + 1];

@@ -293,8 +293,8 @@ static void info_turns(struct node *n, struct buf *out)
 {
     struct io_turns t;
     io_turns(n->io, &t);
-    buf_printf(out, "turns_over_10ms:%llu\r\nreads_on_other_threads:%llu\r\n",
-               (unsigned long long)t.count, (unsigned long long)n->stats.reads_away);
+    buf_printf(out, "turns_over_10ms:%llu\r\ncommands_on_other_threads:%llu\r\n",
+               (unsigned long long)t.count, (unsigned long long)n->stats.away);
     turn_put(out, "longest", &t.longest);
     turn_put(out, "lately", &t.lately);
 }

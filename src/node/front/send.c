@@ -146,7 +146,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         dispatch_kept(c, cmd, a, g, slot);
         return;
     }
-    if (ahead_wants(cmd, a, NULL)) {
+    if (ahead_string(cmd, a).size) {
         (void)dispatch_later(c, cmd, a, g, slot, false);
         return;
     }
@@ -197,6 +197,7 @@ void dispatch_again(struct request *r)
     client_begins_again(r->client, r);
     r->sent = r->begun = r->refused = r->given_up = r->doubt = r->barred = r->lengthy = false;
     r->misses = 0;
+    r->age = 0;
     r->hold = HOLD_NONE;
     request_until(r, n->now + REQUEST_DEADLINE);
     request_rests(r, false);

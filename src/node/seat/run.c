@@ -1,6 +1,7 @@
 /* A command is evaluated on a replica: at the leader over all that is pending, or (READONLY) over
  * what is applied. */
 #include "node/seat/seat.h"
+#include "base/assert.h"
 #include "redis/walk.h"
 #include "redis/await.h"
 #include "redis/content.h"
@@ -11,9 +12,9 @@
 #include "redis/script.h"
 #include "redis/txn.h"
 
-/* What a command that writes may compute, roughly: who answers nobody for longer is voted out. */
-#define WRITE_NS  (100 * MS)
-#define ROOM_STEP 8u /* what a reply may take, that took more than its room */
+#define AWAY_NS     (10000 * MS) /* on another thread: as long as an answer is waited for */
+#define WRITE_TIMES 5u           /* as long as a read: elsewhere it costs locks, and a copy */
+#define ROOM_STEP   8u           /* what a reply may take, that took more than its room */
 
 bool seat_may_read_away(const struct command *cmd)
 {
@@ -21,16 +22,39 @@ bool seat_may_read_away(const struct command *cmd)
            !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT | CMD_ROAMS | CMD_INTERNAL));
 }
 
+/* Scripts have one engine, and who publishes is told how many listen: these are the reactor's. */
+uint64_t seat_work_max(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    if (seat_may_read_away(cmd)) return n->config.read_ns;
+    bool on_keys = multi_takes(cmd) || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
+    return on_keys && !script_needs_no_keys(cmd, a) ? WRITE_TIMES * n->config.read_ns : UINT64_MAX;
+}
+
+static uint64_t somebody(const struct audience *a, uint8_t kind, struct bytes channel)
+{
+    (void)a, (void)kind, (void)channel;
+    return 1;
+}
+
+struct users *seat_equip_away(struct node *n, uint32_t ticket, struct view *v)
+{
+    static const struct audience unknown = {somebody};
+    node_equip(n, ticket, v);
+    v->audience = &unknown;
+    v->scripts = NULL;
+    v->work_max = AWAY_NS;
+    n->access.users->holders++;
+    return n->access.users;
+}
+
 struct run {
     const struct command *command;
     const struct cmd_args *args;
     struct reply reply;
     struct group *group;
-    size_t room;   /* for the reply */
-    size_t wanted; /* by the reply, if that is more */
-    bool leads;    /* it is evaluated by the leader */
-    struct content_ahead *ahead;
-    uint32_t ticket;
+    const struct run_options *o;
+    size_t wanted;      /* by the reply, if that is more */
+    bool leads;         /* it is evaluated by the leader */
     struct buf written; /* keys (blobs) that scripts came to, to write to them */
 };
 
@@ -58,21 +82,32 @@ size_t seat_reply_wants(struct view *v, size_t before)
     return size;
 }
 
+static void take_made(struct view *v, const struct made *m, struct buf *out)
+{
+    ASSERT(!out->size);
+    buf_deinit(out);
+    *out = *m->reply;
+    *m->reply = (struct buf){0};
+    if (m->view->refused) return view_refuse(v, m->view->refused);
+    (void)made_take(v, m->effects);
+    buf_append_bytes(&v->notices, buf_bytes(&m->view->notices));
+    if (!MUTANT(MUTANT_MADE_UNWATCHED)) v->dbs_written |= m->view->dbs_written;
+    v->hits = m->view->hits, v->absent = m->view->absent, v->expired = m->view->expired;
+}
+
 static void run_command(void *ctx, struct view *v)
 {
     struct run *r = ctx;
     v->reply = r->reply.out;
     size_t before = r->reply.out->size;
-    v->reply_max = before + r->room;
+    v->reply_max = before + r->o->room;
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
-    node_equip(r->group->node, r->ticket, v);
+    node_equip(r->group->node, r->o->ticket, v);
     v->tells_reads &= r->leads;
     v->touch = touch;
     v->touch_ctx = r;
-    if (seat_may_read_away(r->command))
-        v->work_max = r->group->node->config.read_ns;
-    else if (!(r->command->flags & (CMD_SCRIPT | CMD_GROUP | CMD_SYSTEM | CMD_INTERNAL)))
-        v->work_max = WRITE_NS;
+    if (!r->o->made && !r->o->ahead)
+        v->work_max = r->o->lengthy ? 0 : seat_work_max(r->group->node, r->command, r->args);
     if (r->leads) {
         v->watch = &r->group->watch;
         v->locks = &r->group->locks;
@@ -80,8 +115,12 @@ static void run_command(void *ctx, struct view *v)
         v->group = r->group->id;
         v->leadership = r->group->era_ballot;
     }
-    if (r->ahead) content_ahead_open(v, r->ahead);
-    command_run(r->command, v, r->args, &r->reply);
+    v->taken = r->o->taken;
+    if (r->o->ahead) content_ahead_open(v, r->o->ahead);
+    if (r->o->made)
+        take_made(v, r->o->made, r->reply.out);
+    else
+        command_run(r->command, v, r->args, &r->reply);
     content_ahead_close(v);
     r->wanted = seat_reply_wants(v, before);
 }
@@ -102,9 +141,6 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
                      "ERR the command would write more than %zu KiB at once; nothing was changed, "
                      "do it in parts",
                      effects_max >> 10);
-    else if (v->refused == VIEW_LONG && v->work_max == WRITE_NS)
-        reply_error(out, "ERR the command would keep all others of its keys' group waiting for too "
-                         "long; nothing was changed, do it in parts");
     else if (v->refused == VIEW_LONG)
         reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
                          "HSCAN), or with a shorter pattern");
@@ -128,8 +164,8 @@ static enum ran refusal(const struct view *v, const struct run *run)
     const struct command *cmd = run->command;
     if (v->refused == VIEW_LOCKED) return RAN_LOCKED;
     if (v->refused == VIEW_WAITS) return RAN_WAITS;
-    if (v->refused == VIEW_LONG) return seat_may_read_away(cmd) ? RAN_LONG : RAN_DONE;
-    if (v->refused == VIEW_REPLY_TOO_LARGE && run->room < REPLY_MAX) return RAN_LARGE;
+    if (v->refused == VIEW_LONG) return run->o->made ? RAN_DONE : RAN_LONG;
+    if (v->refused == VIEW_REPLY_TOO_LARGE && run->o->room < REPLY_MAX) return RAN_LARGE;
     if (!multi_takes(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE) return RAN_DONE;
     if (v->refused == VIEW_LATER || v->refused == VIEW_SEALED) return RAN_LATER;
     return v->refused == VIEW_FOREIGN ? RAN_FOREIGN : RAN_DONE;
@@ -160,9 +196,8 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
 {
     struct node *n = g->node;
     struct reply reply = {out, o.version};
-    struct run run = {
-        cmd, a, reply, g, o.room, .leads = true, .ahead = o.ahead, .ticket = o.ticket};
-    bool sees_all = cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE ||
+    struct run run = {cmd, a, reply, g, &o, .leads = true};
+    bool sees_all = o.made || cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE ||
                     (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5]));
     struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd),
                               .db = o.db};
@@ -216,7 +251,7 @@ bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd
                     struct run_options o, struct buf *out)
 {
     struct node *n = g->node;
-    struct run run = {cmd, a, {out, o.version}, g, o.room, .ticket = o.ticket};
+    struct run run = {cmd, a, {out, o.version}, g, &o};
     struct shard_task task = {.run = run_command, .ctx = &run, .db = o.db};
     size_t before = out->size;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));

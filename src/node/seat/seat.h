@@ -179,17 +179,26 @@ enum ran {
     RAN_FOREIGN, /* it came to a key that is not the group's */
     RAN_LARGE,   /* the reply takes node->reply_wanted bytes, more than there is room for */
     RAN_LATER,   /* a split is under way; or the store cannot be read, and another will lead */
-    RAN_LONG,    /* a read that takes long: away.c has it done */
+    RAN_LONG,    /* it takes long: away.c has it done */
     RAN_WAITS,   /* nothing is there for it yet (block.c) */
+};
+/* What a command came to on another thread, while its keys were locked. */
+struct made {
+    const struct view *view;
+    struct bytes effects; /* none, if it was refused */
+    struct buf *reply;    /* seat_run takes it */
 };
 struct run_options {
     uint8_t version; /* RESP */
     uint8_t db;
     bool block; /* read the disk rather than miss */
     size_t room;
-    struct content_ahead *ahead; /* what is written of it already, or NULL */
-    uint32_t ticket;             /* of who asks (redis/users.h) */
-    uint64_t writer;             /* seat_writer; 0: no client */
+    uint32_t ticket;                /* of who asks (redis/users.h) */
+    uint64_t writer;                /* seat_writer; 0: no client */
+    bool lengthy;                   /* it is known to take long: RAN_LONG as soon as may be */
+    const struct made *made;        /* it is not evaluated, for it was; or NULL */
+    struct content_ahead *ahead;    /* what is written of it already, or NULL; */
+    const struct made_ahead *taken; /* ... of its effects */
 };
 enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                   struct run_options o, struct buf *out, struct hold *hold);
@@ -206,7 +215,12 @@ void seat_count(struct node *n, const struct command *cmd, const struct view *v)
 /* The command of this view has ended. How many bytes its reply takes, or may take; it is refused if
  * there is no room for them. `before`: what v->reply held then. */
 size_t seat_reply_wants(struct view *v, size_t before);
+/* If it takes long it needs no locks on another thread. */
 bool seat_may_read_away(const struct command *cmd);
+/* What it may compute on the reactor (struct view); UINT64_MAX: it cannot be done elsewhere. */
+uint64_t seat_work_max(const struct node *n, const struct command *cmd, const struct cmd_args *a);
+/* node_equip for a view on another thread. The caller releases the users when that is done. */
+struct users *seat_equip_away(struct node *n, uint32_t ticket, struct view *v);
 
 /* ---- sample.c ---- */
 #define SAMPLE_EVERY 128 /* of so many evaluations one is looked at */
@@ -229,6 +243,12 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
 void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply);
 
 /* ---- txn_leader.c ---- */
+/* Of a transaction that begins now. */
+struct txn_id txn_new_id(struct node *n);
+uint64_t txn_age(struct node *n);
+/* Begins one of that age, with the locks of a command of this group alone. NULL: it must wait. */
+struct lock_owner *txn_lock_here(struct group *g, uint64_t age, const struct command *cmd,
+                                 const struct cmd_args *a);
 /* May it be evaluated, or must it wait? came: when the asker's request came to this node. */
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                  uint64_t came);

@@ -13,6 +13,22 @@
                 */
 #define QUIET_TIME (500 * MS)
 
+struct txn_id txn_new_id(struct node *n)
+{
+    uint64_t life = n->identity.incarnation & ((1ull << 48) - 1);
+    return (struct txn_id){(uint64_t)n->identity.node << 48 | life, ++n->txn_seq};
+}
+
+/* Later than whatever this node has heard of: clocks may differ by hours, and a node whose clock is
+ * behind would else be the older one for ever (Lamport, "Time, Clocks, and the Ordering of Events
+ * in a Distributed System", 1978). */
+uint64_t txn_age(struct node *n)
+{
+    uint64_t wall = (uint64_t)n->wall_ms << 20;
+    n->txn_clock = wall > n->txn_clock ? wall : n->txn_clock + 1;
+    return n->txn_clock;
+}
+
 /* ---- around an evaluation ---- */
 
 struct place {
@@ -50,14 +66,32 @@ static void make_way(struct group *g, uint64_t age, bool has)
     g->quiet_until = has ? 0 : g->node->now + QUIET_TIME;
 }
 
+static bool is_quiet(struct group *g, uint64_t age)
+{
+    return g->alone_at || (age > g->quiet_age && !group_due(g, g->quiet_until));
+}
+
+struct lock_owner *txn_lock_here(struct group *g, uint64_t age, const struct command *cmd,
+                                 const struct cmd_args *a)
+{
+    struct buf items = {0};
+    if (is_quiet(g, age)) return NULL;
+    struct txn_id id = txn_new_id(g->node);
+    txn_items(cmd, a, &items);
+    (void)locks_take(&g->locks, id, age, buf_bytes(&items), g->node->now);
+    buf_deinit(&items);
+    group_busy(g);
+    return locks_find(&g->locks, id);
+}
+
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                  uint64_t came)
 {
     struct txn_id id = {0};
     if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
-        bool quiet = g->alone_at || (txn_start(a) > g->quiet_age && !group_due(g, g->quiet_until));
-        if (quiet && !locks_find(&g->locks, id)) return false; /* (seed 35000739) */
+        if (is_quiet(g, txn_start(a)) && !locks_find(&g->locks, id))
+            return false; /* (seed 35000739) */
     } else if (!g->locks.owners || MUTANT(MUTANT_TXN_BARLESS)) {
         return true;
     }

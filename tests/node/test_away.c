@@ -1,0 +1,287 @@
+/* Writes and transactions that take long: on another thread (node/call/away.c, coord/txn_away.c),
+ * and into the log in pieces (node/call/ahead.c). Key a is of group 3, b and c are of others. */
+#include "cluster.h"
+#include "node/core/clock.h"
+#include "node_asks.h"
+
+#define OK   "+OK\r\n"
+#define MANY 12000 /* members: they take long, and more than two entries */
+
+static void say_many(struct client *k, const char *key)
+{
+    struct buf text = {0};
+    buf_printf(&text, "*%d\r\n$4\r\nSADD\r\n$%zu\r\n%s\r\n", MANY + 2, strlen(key), key);
+    for (int i = 0; i < MANY; i++) buf_printf(&text, "$16\r\n%016d\r\n", i);
+    client_send(k, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static long number_of(struct client *k, const char *line)
+{
+    struct buf reply = {0};
+    if (line) client_say(k, "%s", line);
+    struct bytes r = client_reply(k, &reply);
+    assert_int_equal(r.data[0], ':');
+    long number = strtol((const char *)r.data + 1, NULL, 10);
+    buf_deinit(&reply);
+    return number;
+}
+
+/* So many commands, on all nodes. */
+static long went_away(struct cluster *c)
+{
+    long sum = 0;
+    for (uint32_t n = 0; n < c->nodes; n++) {
+        struct buf reply = {0};
+        struct client *k = client_open(c, n);
+        client_say(k, "INFO turns");
+        struct bytes r = client_reply(k, &reply);
+        const char *at = memmem(r.data, r.size, "threads:", 8);
+        sum += strtol(at + 8, NULL, 10);
+        client_close(k), buf_deinit(&reply);
+    }
+    return sum;
+}
+
+/* All its rows are read. */
+static void expect_members(struct client *k, long count)
+{
+    assert_int_equal(number_of(k, "SCARD a"), count);
+    assert_int_equal(number_of(k, "SINTERCARD 2 a a"), count);
+}
+
+static void expect_no_rows(struct cluster *c, uint64_t none)
+{
+    cluster_run(c, 70000); /* until what is nobody's has expired */
+    for (uint32_t n = 0; n < c->nodes; n++) assert_int_equal(asks_rows(c->member[n].node, 3), none);
+}
+
+static void slow_disks(struct cluster *c, uint64_t ms)
+{
+    for (uint32_t n = 0; n < c->nodes; n++) world_disk(c->w, n)->write_ns = ms * 1000000;
+}
+
+/* To these nodes each command takes long. */
+static void cluster_init_slow(struct cluster *c)
+{
+    cluster_init(c, 3, 4, 3);
+    for (uint32_t n = 0; n < 3; n++) {
+        cluster_kill(c, n);
+        c->member[n].config.read_ns = 1;
+        cluster_start(c, n);
+    }
+    cluster_settle(c);
+    cluster_run(c, 10000);
+}
+
+TEST(a_long_write_is_whole_keeps_its_place_and_loses_nobody_elses)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint64_t none = asks_rows(c.member[0].node, 3);
+    slow_disks(&c, 2);
+    for (uint32_t ms = 0; ms < 15; ms++) {
+        struct client *k = client_open(&c, ms % 3), *other = client_open(&c, ms / 3 % 3);
+        client_say(k, "SADD a before");
+        say_many(k, "a");
+        client_say(k, "SREM a %016d", 7);
+        cluster_run(&c, ms);
+        client_say(other, "SCARD a\r\nSADD a other");
+        long seen = number_of(other, NULL);
+        assert_true(seen <= 1 || seen >= MANY);
+        client_expect(other, ":1\r\n");
+        client_expect(k, ":1\r\n:12000\r\n:1\r\n");
+        expect_members(k, MANY + 1);
+        client_says(k, "DBSIZE\r\nDEL a", ":1\r\n:1\r\n");
+        client_close(k), client_close(other);
+    }
+    assert_true(went_away(&c) >= 15);
+    expect_no_rows(&c, none);
+    cluster_deinit(&c);
+}
+
+TEST(others_of_its_group_are_served_between_its_pieces)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    slow_disks(&c, 20);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 0);
+    say_many(k, "a");
+    cluster_run(&c, 10);
+    client_says(other, "INCR {a}b\r\nSCARD a", ":1\r\n:0\r\n");
+    client_expect(k, ":12000\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_long_write_that_loses_its_locks_begins_again)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint64_t none = asks_rows(c.member[0].node, 3);
+    slow_disks(&c, 2);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    for (uint32_t ms = 0; ms < 12; ms++) {
+        client_says(other, "BEGIN", OK); /* it is the older one */
+        cluster_run(&c, 2);
+        say_many(k, "a");
+        cluster_run(&c, ms);
+        client_says(other, "SADD a other\r\nCOMMIT", ":1\r\n" OK);
+        client_expect(k, ":12000\r\n");
+        expect_members(k, MANY + 1);
+
+        client_says(k, "DEL a\r\nSADD a before", ":1\r\n:1\r\n");
+        say_many(k, "a");
+        cluster_run(&c, ms);
+        client_says(other, "FLUSHALL", OK);
+        client_expect(k, ":12000\r\n");
+        long keys = number_of(k, "DBSIZE");
+        expect_members(k, keys * MANY);
+        assert_int_equal(number_of(k, "DEL a"), keys);
+    }
+    expect_no_rows(&c, none);
+    cluster_deinit(&c);
+}
+
+TEST(a_long_write_whose_leader_dies_is_done_or_leaves_nothing)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint64_t none = asks_rows(c.member[0].node, 3);
+    slow_disks(&c, 2);
+    for (uint32_t ms = 1; ms < 14; ms += 2) {
+        uint32_t leader = cluster_leader(&c, 3);
+        struct client *k = client_open(&c, leader), *other = client_open(&c, (leader + 1) % 3);
+        say_many(k, "a");
+        cluster_run(&c, ms);
+        cluster_kill(&c, leader);
+        cluster_settle(&c);
+        cluster_start(&c, leader);
+        cluster_run(&c, 10000);
+        expect_members(other, number_of(other, "EXISTS a") * MANY);
+        (void)number_of(other, "DEL a");
+        client_close(k), client_close(other);
+    }
+    expect_no_rows(&c, none);
+    cluster_deinit(&c);
+}
+
+TEST(pieces_that_expire_before_their_command_is_done_are_written_again)
+{
+    for (uint64_t ms = 200; ms < 1200; ms += 400) {
+        struct cluster c;
+        cluster_init(&c, 1, 4, 1);
+        struct client *k = client_open(&c, 0);
+        world_wall_jump(c.w, 0, 3600000);
+        client_says(k, "PING", "+PONG\r\n");
+        cluster_run(&c, CLOCK_LASTS_MS - ms);
+        slow_disks(&c, 500);
+        say_many(k, "a");
+        client_expect(k, ":12000\r\n");
+        slow_disks(&c, 1);
+        cluster_run(&c, 70000);
+        expect_members(k, MANY);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_long_exec_heeds_what_is_watched_and_is_seen_by_who_watches)
+{
+    struct cluster c;
+    cluster_init_slow(&c);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    client_says(k, "WATCH a", OK);
+    client_says(other, "SET a 1", OK);
+    client_says(k, "MULTI\r\nINCR {a}b\r\nEXEC", OK QUEUED "*-1\r\n");
+    client_says(k, "WATCH a\r\nMULTI\r\nINCR {a}b\r\nEXEC", OK OK QUEUED "*1\r\n:1\r\n");
+    client_says(k, "WATCH a", OK);
+    client_says(other, "SET a 2", OK);
+    client_says(k, "MULTI\r\nINCR {a}b\r\nIDEMPOTENT t EXEC", OK QUEUED "*-1\r\n");
+    client_says(k, "WATCH a\r\nMULTI\r\nINCR {a}b\r\nIDEMPOTENT u EXEC",
+                OK OK QUEUED "*1\r\n:2\r\n");
+
+    /* Nothing in these effects tells their database. */
+    client_says(k, "SELECT 1\r\nSET a 1\r\nWATCH a", OK OK OK);
+    client_says(other, "COPY {a}b a DB 1 REPLACE", ":1\r\n");
+    client_says(k, "MULTI\r\nINCR a\r\nEXEC", OK QUEUED "*-1\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_long_read_waits_for_who_keeps_its_key_from_expiring)
+{
+    struct cluster c;
+    cluster_init_slow(&c);
+    struct client *k = client_open(&c, 0), *one = client_open(&c, 1), *two = client_open(&c, 2);
+    client_says(k, "SET a v PX 400\r\nHSETEX b PX 400 FIELDS 1 f v", OK ":1\r\n");
+    client_says(k, "BEGIN\r\nPERSIST a\r\nHPERSIST b FIELDS 1 f", OK ":1\r\n*1\r\n:1\r\n");
+    cluster_run(&c, 600);
+    client_say(one, "GET a"), client_say(two, "HGET b f");
+    cluster_run(&c, 100);
+    client_says(k, "COMMIT", OK);
+    client_expect(one, "$1\r\nv\r\n"), client_expect(two, "$1\r\nv\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_long_write_has_its_event_and_wakes_who_waits)
+{
+    struct cluster c;
+    cluster_init_slow(&c);
+    struct client *k = client_open(&c, 0), *hears = client_open(&c, 1), *waits = client_open(&c, 2);
+    client_says(k, "CONFIG SET notify-keyspace-events Kl", OK);
+    client_says(hears, "SUBSCRIBE __keyspace@0__:a",
+                "*3\r\n$9\r\nsubscribe\r\n$16\r\n__keyspace@0__:a\r\n:1\r\n");
+    client_say(waits, "BLPOP a 0");
+    cluster_run(&c, 100);
+    client_says(k, "RPUSH a x", ":1\r\n");
+    client_expect(waits, "*2\r\n$1\r\na\r\n$1\r\nx\r\n");
+    client_expect(hears, "*3\r\n$7\r\nmessage\r\n$16\r\n__keyspace@0__:a\r\n$5\r\nrpush\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_long_transaction_is_evaluated_elsewhere_and_comes_to_more_keys)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    uint64_t none = asks_rows(c.member[0].node, 3);
+    struct client *k = client_open(&c, 0);
+    say_many(k, "b");
+    client_expect(k, ":12000\r\n");
+    long before = went_away(&c);
+    client_says(k, "SUNIONSTORE a b c\r\nZINTERCARD 2 a b", ":12000\r\n:12000\r\n");
+    assert_true(went_away(&c) > before);
+    client_says(k, "DEL a", ":1\r\n");
+
+    before = went_away(&c);
+    client_says(k, "BEGIN\r\nSADD a first", OK ":1\r\n");
+    say_many(k, "a");
+    client_says(k, "SADD a last\r\nCOMMIT", ":12000\r\n:1\r\n" OK);
+    assert_true(went_away(&c) > before);
+    expect_members(k, MANY + 2);
+    client_says(k, "DEL a", ":1\r\n");
+    expect_no_rows(&c, none);
+    cluster_deinit(&c);
+
+    cluster_init_slow(&c);
+    k = client_open(&c, 0);
+    client_says(k, "RPUSH a b c d\r\nMSET b 3 c 1 d 2", ":3\r\n" OK);
+    client_says(k, "SORT a BY * GET *", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(who_hangs_up_beside_a_long_evaluation_leaves_no_key_locked)
+{
+    struct cluster c;
+    cluster_init_slow(&c);
+    struct client *other = client_open(&c, 0);
+    for (uint64_t us = 0; us < 1500; us += 10) {
+        struct client *k = client_open(&c, 0);
+        client_say(k, us % 20 ? "BEGIN\r\nINCR a\r\nINCR b" : "INCR a\r\nMSET a 1 b 1");
+        world_run(c.w, world_now(c.w) + us * 1000, NULL);
+        client_close(k);
+        uint64_t began = world_now(c.w);
+        client_says(other, "MSET a 0 b 0", OK);
+        assert_true(world_now(c.w) - began < 200000000);
+    }
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
