@@ -3,6 +3,7 @@
 #ifndef SYNOD_BASE_BYTES_H
 #define SYNOD_BASE_BYTES_H
 
+#include <endian.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -87,9 +88,9 @@ static inline void be64_put(uint8_t *p, uint64_t v)
 }
 static inline uint64_t be64_get(const uint8_t *p)
 {
-    uint64_t v = 0;
-    for (int i = 0; i < 8; i++) v = v << 8 | p[i];
-    return v;
+    uint64_t v;
+    memcpy(&v, p, sizeof v);
+    return be64toh(v);
 }
 
 #endif

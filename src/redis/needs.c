@@ -132,7 +132,7 @@ unsigned needs_of_all(const struct command *c)
 {
     if (c->first) return 0;
     if (is_among(c, " snapshot monitor slowlog txn ")) return NEED_READ | NEED_DATABASES;
-    if (is_among(c, " job ")) return NEED_BOTH | NEED_DATABASES;
+    if (is_among(c, " job ")) return 0; /* by its spec: user_may_use */
     if (c->spread == CMD_SPREAD_FLUSH || c->spread == CMD_SPREAD_DELETE) return NEED_WRITE;
     return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM) ? NEED_WRITE | NEED_DATABASES : 0;
 }

@@ -1,13 +1,17 @@
 #include "redis/user.h"
 
+static bool begins(struct bytes text, struct bytes head)
+{
+    return text.size >= head.size && bytes_equal(head, bytes_of(text.data, head.size));
+}
+
 static bool has_key(const struct selector *s, unsigned need, struct bytes key)
 {
     for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_left(&r);) {
         uint8_t met = reader_u8(&r);
         struct bytes pattern = reader_blob(&r);
         if ((met & need) != need) continue;
-        size_t head = pattern.size - 1;
-        if (met & USER_PREFIX ? key.size >= head && (!head || !memcmp(key.data, pattern.data, head))
+        if (met & USER_PREFIX ? begins(key, bytes_of(pattern.data, pattern.size - 1))
                               : bytes_glob(pattern, key, false))
             return true;
     }
@@ -92,12 +96,62 @@ struct denial user_judge(const struct user *u, const struct command *c, const st
     return nearest;
 }
 
+/* Of commands of which nothing counts but their one key; but for MOVE, which writes. */
+void user_note_pass(const struct user *u, const struct command *c, const struct cmd_args *a,
+                    uint8_t db)
+{
+    const struct selector *s = u->selector;
+    bool writes = c->flags & CMD_WRITE;
+    if (c->first != 1 || c->last != 1 || c->keys || c->flags & (CMD_NUMKEYS | CMD_PUBLISH)) return;
+    size_t index = command_index(c);
+    if (!(s->commands[index / 64] >> index % 64 & 1)) return;
+    if (writes ? ~s->databases != 0 : !(s->databases >> db & 1)) return;
+    for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_left(&r);) {
+        unsigned met = reader_u8(&r), need = USER_PREFIX | (writes ? NEED_BOTH : NEED_READ);
+        struct bytes head = reader_blob(&r);
+        if ((met & need) != need) continue;
+        head.size--;
+        if (!begins(a->v[1], head)) continue;
+        struct user_pass *p = user_pass_of(u, c);
+        *p = (struct user_pass){c, head, .db = db};
+        for (size_t i = 0; i < head.size && i < 8; i++) {
+            p->word |= (uint64_t)head.data[i] << (56 - 8 * i);
+            p->mask |= 0xffull << (56 - 8 * i);
+        }
+        return;
+    }
+}
+
 bool user_may_read(const struct user *u, uint8_t db, struct bytes key)
 {
     for (uint32_t i = 0; u && i < u->selectors; i++)
         if (u->selector[i].databases >> db & 1 && has_key(&u->selector[i], NEED_READ, key))
             return true;
     return !u;
+}
+
+static bool has_all(const struct selector *s, unsigned need, struct bytes text, bool pattern)
+{
+    for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_left(&r);) {
+        uint8_t met = reader_u8(&r);
+        struct bytes rule = reader_blob(&r), head = {rule.data, rule.size - 1};
+        /* A head has no special character, so none has a pattern that begins with it, so far. */
+        bool covers = met & USER_PREFIX ? begins(text, head) : pattern && bytes_equal(rule, text);
+        if (covers && (met & need) == need) return true;
+    }
+    return false;
+}
+
+bool user_may_use(const struct user *u, const struct command *c, unsigned need, struct bytes text,
+                  enum user_keys how)
+{
+    size_t index = command_index(c);
+    for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++) {
+        if (!(s->commands[index / 64] >> index % 64 & 1 & s->databases)) continue;
+        if (how == USER_KEY ? has_key(s, need, text) : has_all(s, need, text, how == USER_MATCHES))
+            return true;
+    }
+    return false;
 }
 
 bool user_same_rights(const struct user *a, const struct user *b)

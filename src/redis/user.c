@@ -245,6 +245,7 @@ void user_init(struct user *u, struct users *among, uint32_t id, struct bytes na
     ASSERT(name.size && name.size <= USER_NAME_MAX && command_rows() <= USER_COMMANDS);
     *u = (struct user){among, id};
     memcpy(u->name, name.data, name.size);
+    u->pass = mem_zalloc(USER_PASSES * sizeof *u->pass);
     selector_add(u);
 }
 
@@ -252,6 +253,7 @@ void user_deinit(struct user *u)
 {
     selectors_keep(u, 0);
     mem_free(u->selector);
+    mem_free(u->pass);
     buf_deinit(&u->hashes);
 }
 
@@ -331,6 +333,7 @@ static const char *apply_word(struct user *u, struct bytes word, bool *within)
 bool user_apply(struct user *u, struct bytes rules, struct buf *why)
 {
     bool within = false;
+    memset(u->pass, 0, USER_PASSES * sizeof *u->pass);
     if (rules.size > USER_TEXT_MAX)
         return buf_printf(why, "A user's rules are 32 KiB at most"), false;
     for (struct bytes word; user_next_word(&rules, &word);) {

@@ -26,6 +26,15 @@ struct selector {
     uint64_t databases;
 };
 
+/* What was allowed lately, and why: this command on any one key that begins so. */
+#define USER_PASSES 16
+struct user_pass {
+    const struct command *command; /* NULL: none */
+    struct bytes head;
+    uint64_t word, mask; /* of a head of 8 bytes at most, big-endian */
+    uint8_t db;
+};
+
 struct user {
     struct users *among;
     uint32_t id; /* no other ever had it; never 0 */
@@ -37,6 +46,7 @@ struct user {
     struct buf hashes;
     struct selector *selector; /* the first is its own, the others stood in parentheses */
     uint32_t selectors;
+    struct user_pass *pass; /* [USER_PASSES]; the reactor's */
 
     uint32_t clients;    /* the node's: connections now, */
     uint64_t paid_until; /* ... and when the commands so far are within ops_max */
@@ -71,8 +81,31 @@ struct denial {
 /* Of a command whose arity fits, asked in database `db`. */
 struct denial user_judge(const struct user *u, const struct command *c, const struct cmd_args *a,
                          uint8_t db);
+/* The quick way to the same for most of what is allowed, once user_note_pass was told of its like.
+ */
+static inline struct user_pass *user_pass_of(const struct user *u, const struct command *c)
+{
+    return &u->pass[((uintptr_t)c * 0x9e3779b97f4a7c15ull >> 32) % USER_PASSES];
+}
+static inline bool user_passes(const struct user *u, const struct command *c,
+                               const struct cmd_args *a, uint8_t db)
+{
+    const struct user_pass *p = user_pass_of(u, c);
+    if (p->command != c || p->db != db || a->v[1].size < p->head.size) return false;
+    if (p->head.size > 8 || a->v[1].size < 8)
+        return memcmp(a->v[1].data, p->head.data, p->head.size) == 0;
+    return (be64_get(a->v[1].data) & p->mask) == p->word;
+}
+void user_note_pass(const struct user *u, const struct command *c, const struct cmd_args *a,
+                    uint8_t db);
 /* For keys that a command comes upon. u NULL: anybody. Any thread. */
 bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
+/* For a command that works on keys of database 0 which it does not name. Does a selector that has
+ * the command allow `need` of: this key; all that begin so; all that match this pattern? Of the
+ * last two it is known if the rule is a prefix and a *, or that very pattern. */
+enum user_keys { USER_KEY, USER_BEGINS, USER_MATCHES };
+bool user_may_use(const struct user *u, const struct command *c, unsigned need, struct bytes text,
+                  enum user_keys how);
 bool user_same_rights(const struct user *a, const struct user *b);
 bool user_may_listen(const struct user *u, struct bytes name, bool pattern);
 /* Appends "User u has no permissions to ...". */

@@ -26,6 +26,7 @@ static struct user *add(struct users *all, uint32_t id, struct bytes name)
     user_init(u, all, id, name);
     all->user = mem_realloc(all->user, (all->count + 1) * sizeof(struct user *));
     map_put(&all->by_id, id, u);
+    all->near[id % USERS_NEAR] = u;
     return all->user[all->count++] = u;
 }
 
@@ -35,6 +36,7 @@ static void drop(struct users *all, struct user *u)
     while (all->user[at] != u) at--;
     all->user[at] = all->user[all->count];
     (void)map_remove(&all->by_id, u->id);
+    all->near[u->id % USERS_NEAR] = NULL;
     user_deinit(u);
     mem_free(u);
 }

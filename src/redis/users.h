@@ -12,12 +12,14 @@
 
 #define USERS_MAX       1000
 #define USERS_BYTES_MAX (256u << 10)
+#define USERS_NEAR      64
 #define USERS_RESCUE    "synod-rescue" /* a name that none of them has */
 
 struct users {
     uint32_t holders, last_id, count;
     struct user **user; /* `default` is the first */
     struct map by_id;
+    const struct user *near[USERS_NEAR]; /* some of them, by the last bits of their ids */
     struct user nobody;
     uint32_t *categories;
     /* The gate has refused one of them something; may be NULL. */
@@ -46,8 +48,10 @@ static inline uint32_t users_ticket(const struct user *u)
 /* NULL for 0. Who is not known here may do nothing. */
 static inline const struct user *users_holder(const struct users *all, uint32_t ticket)
 {
-    const struct user *u = ticket ? map_get(&all->by_id, ticket) : NULL;
-    return u || !ticket ? u : &all->nobody;
+    if (!ticket) return NULL;
+    const struct user *u = all->near[ticket % USERS_NEAR];
+    if (!u || u->id != ticket) u = map_get(&all->by_id, ticket);
+    return u ? u : &all->nobody;
 }
 
 /* SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text>; `first` is the row to

@@ -28,6 +28,34 @@ static struct client *with_ann(struct cluster *c, const char *rules)
     return admin;
 }
 
+TEST(what_was_allowed_once_allows_nothing_else)
+{
+    struct cluster c;
+    struct client *admin = with_ann(
+        &c,
+        "~aa* ~e23456789* %R~b* %W~c* +@all -strlen +strlen|aa1 db=0,1 (~d* +get +select db=2)");
+    struct client *k = ann(&c, 0);
+    for (int again = 0; again < 2; again++) {
+        begins(k, "GET aa1", "$"), begins(k, "GET a", "-NOPERM"), begins(k, "GET ab", "-NOPERM");
+        begins(k, "GET aa34567890", "$"), begins(k, "GET ab34567890", "-NOPERM");
+        begins(k, "GET e234567890", "$"), begins(k, "GET e2345678_0", "-NOPERM");
+        begins(k, "STRLEN aa1", ":"), begins(k, "STRLEN aa2", "-NOPERM");
+        begins(k, "MOVE aa1 1", ":"), begins(k, "MOVE aa1 3", "-NOPERM");
+        begins(k, "EXISTS aa1", ":"), begins(k, "EXISTS aa1 x", "-NOPERM");
+        begins(k, "TYPE c", "+"), begins(k, "GET c", "-NOPERM");
+        begins(k, "GET aa1", "$"), client_says(k, "SELECT 2", OK), begins(k, "GET aa1", "-NOPERM");
+        begins(k, "GET d", "$"), client_says(k, "SELECT 0", OK), begins(k, "GET d", "-NOPERM");
+    }
+    client_says(admin, "ACL SETUSER ann alldbs", OK);
+    begins(k, "SET c 1", OK), begins(k, "SET c 1 GET", "-NOPERM");
+    begins(k, "BITFIELD b GET u8 0", "*"), begins(k, "BITFIELD b SET u8 0 1", "-NOPERM");
+    begins(k, "SORT aa1", "*"), begins(k, "SORT aa1 STORE x", "-NOPERM");
+    begins(k, "GET aa1", "$");
+    client_says(admin, "ACL SETUSER ann resetkeys", OK);
+    begins(k, "GET aa1", "-NOPERM");
+    cluster_deinit(&c);
+}
+
 TEST(rights_go_with_a_command_to_wherever_it_is_evaluated)
 {
     struct cluster c;

@@ -146,5 +146,15 @@ def so_do_reads_that_have_waited_for_one_lock(env):
     expect_kept(env, prepare, lambda node: holder[0].do("ROLLBACK"))
 
 
+@scenario(backends=("epoll",), limit=120)
+def so_do_results_of_a_job(env):
+    def prepare(node):
+        node.do("JOB", "SUBMIT", "large", "TASKS", 1, "LUA", "function task(i, n, emit) emit('k', string.rep('v', 8000000)) end", "REDUCE", "LUA",
+                "function reduce(key, values, emit) emit(key, values()) end")
+        expect(node.do("JOB", "WAIT", "large") == b"done")
+        return "JOB", "RESULT", "large"
+    expect_kept(env, prepare)
+
+
 if __name__ == "__main__":
     sys.exit(main())

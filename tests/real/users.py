@@ -94,6 +94,35 @@ def no_command_of_the_table_goes_beyond_its_users_keys(env):
     print(f"# {tried} tried, {allowed} allowed")
 
 
+@scenario(backends=("epoll",))
+def a_job_keeps_to_the_keys_of_its_user(env):
+    c = env.cluster(groups=4).up()
+    admin, k = c.nodes[0].conn(), c.nodes[1].conn()
+    admin.do("ACL", "SETUSER", "ann", "on", ">pw", "~b:*", "%R~r:*", "%W~w:*", "%R~g?:[ab]*", "+@job", "+get", "(~x:* +get)", "(~d:* +@job db=1)")
+    admin.do("MSET", "b:1", 1, "r:1", 2, "r:2", 3, "w:1", 4, "x:SECRET", 5, "g1:a", 6)
+    expect(k.do("AUTH", "ann", "pw") == b"OK")
+    copies = "function map(key, value, emit) emit(key, value) end function reduce(key, values, emit) emit(key, values()) end"
+    for pattern, total in (("r:*", b"5"), ("r:[2]", b"3"), ("b:1", b"1"), ("g?:[ab]*", b"6")):
+        expect(k.do("JOB", "RUN", "SUM", "MATCH", pattern)[1][0][-1] == total, pattern)
+    k.do("JOB", "SUBMIT", "b:mine", "MAP", "LUA", copies, "MATCH", "r:*", "INTO", "w:of:")
+    expect(k.do("JOB", "WAIT", "b:mine") == b"done" and admin.do("GET", "w:of:r:2") == b"3")
+    admin.do("JOB", "SUBMIT", "b:all", "MAP", "LUA", "function map(key) if key:find('^x') then error(key) end end", "REDUCE", "SUM")
+    admin.do("JOB", "SUBMIT", "r:some", "MAP", "COUNT", "MATCH", "r:*")
+    admin.do("JOB", "SUBMIT", "x:other", "MAP", "COUNT", "MATCH", "r:*")
+    expect([admin.do("JOB", "WAIT", name) for name in ("b:all", "r:some", "x:other")] == [b"failed", b"done", b"done"])
+
+    refused = [("RUN", "COUNT", "MATCH", p) for p in ("*", "r*", "r?*", "w:*", "x:*", "d:*", "[rx]:*", "g?:*")]
+    refused += [("RUN", "COUNT"), ("RUN", "JOIN", "x:*", "FIELD", "f", "MATCH", "r:*"), ("SUBMIT", "r:new", "MAP", "COUNT", "MATCH", "r:*")]
+    refused += [("SUBMIT", "b:new", "MAP", "LUA", copies, "MATCH", "r:*", "INTO", prefix) for prefix in ("w", "r:", "x:", "g?:[ab]*")]
+    refused += [(what, name) for what in ("STATUS", "RESULT", "LOG", "WAIT", "CANCEL", "FORGET") for name in ("b:all", "x:other", "x:none")]
+    for words in (*refused, ("FORGET", "r:some")):
+        expect(str(k.do("JOB", *words)).startswith("NOPERM"), words)
+    expect(k.do("JOB", "RESULT", "r:some")[1][0][-1] == b"2" and k.do("JOB", "FORGET", "b:mine") == b"OK")
+    history = k.do("JOB", "HISTORY")
+    expect([job[1] for job in history] == [b"b:all", b"r:some"] and "SECRET" not in repr(history) and "SECRET" in repr(admin.do("JOB", "HISTORY")), history)
+    expect(b"job|forget" in repr(c.nodes[1].do("ACL", "LOG")).encode())
+
+
 def guarded(env):
     users, audit = pathlib.Path(env.dir, "users"), pathlib.Path(env.dir, "audit")
     users.write_text("# all\nuser default off\nuser admin on >sesame1 ~* &* +@all\n\nuser app on >sesame2 audit=writes ~a* +@string +eval\n", "ascii")

@@ -36,7 +36,13 @@ struct inquiry {
     bool polls; /* asks again at poll_at */
     uint64_t poll_at, began;
     uint64_t until; /* WAIT's timeout */
+    /* Of a result: */
+    struct gather_winner *winner; /* NULL: none is wanted yet */
+    uint32_t winners;
+    bool gathers; /* it is its turn */
     struct gather *gather;
+    struct buf pairs, result;
+    struct budget_work putting;
 };
 
 static const char *const phase_name[] = {
@@ -57,7 +63,8 @@ static void inquiry_free(struct inquiry *c)
     jobs_forget(c->node, c);
     if (c->gather) gather_cancel(c->gather);
     list_remove(&c->link);
-    buf_deinit(&c->name);
+    buf_deinit(&c->name), buf_deinit(&c->pairs), buf_deinit(&c->result);
+    mem_free(c->winner);
     mem_free(c);
 }
 
@@ -67,6 +74,8 @@ void job_calls_free(struct node *n)
         inquiry_free(LIST_OF(n->jobs->calls.next, struct inquiry, link));
 }
 
+static void gather_first(struct node *n);
+
 /* Its request has its reply. What RUN made goes. */
 static void finish(struct inquiry *c)
 {
@@ -74,6 +83,7 @@ static void finish(struct inquiry *c)
     if (c->what == CALL_RUN && c->id)
         jobs_ask_numbers(c->node, "synod|job", "FORGET", &c->id, 1, (struct bytes){0}, NULL, NULL);
     inquiry_free(c);
+    gather_first(r->node);
     r->children = 0;
     request_done(r);
 }
@@ -99,6 +109,50 @@ static void pass_on(struct inquiry *c, struct outcome got)
     finish(c);
 }
 
+/* ---- rights ---- */
+
+static bool denies(struct node *n, const struct user *u, const struct command *cmd,
+                   struct client *asker, struct bytes what, struct reply *out)
+{
+    struct denial d = {DENIED_KEY, cmd, what};
+    acl_note(n, asker, bytes_str(u->name), &d, "toplevel");
+    reply_errorf(
+        out,
+        "NOPERM User %s has no permissions to access '%.*s': a job's name, what it MATCHes "
+        "and what it writes INTO must be within the user's keys",
+        u->name, (int)(what.size < 128 ? what.size : 128), what.data);
+    return false;
+}
+
+/* A job's name is guarded as a key is. `need`: of that name; 0: none. Who has to do with a job must
+ * be one who may read all that it reads; who submits or ends it, write what it writes. spec may be
+ * NULL. */
+static bool may(struct node *n, uint32_t ticket, struct client *asker, const struct command *cmd,
+                unsigned need, struct bytes name, const struct job_spec *spec, struct reply *out)
+{
+    const struct user *u = users_holder(n->access.users, ticket);
+    if (!u) return true;
+    if (need && !user_may_use(u, cmd, need, name, USER_KEY))
+        return denies(n, u, cmd, asker, name, out);
+    if (!spec) return true;
+    if (spec->kind != JOB_KIND_TASKS && !user_may_use(u, cmd, NEED_READ, spec->match, USER_MATCHES))
+        return denies(n, u, cmd, asker, spec->match, out);
+    if (spec->query.op == JOB_OP_JOIN &&
+        !user_may_use(u, cmd, NEED_READ, spec->query.argument, USER_MATCHES))
+        return denies(n, u, cmd, asker, spec->query.argument, out);
+    if (spec->into && need != NEED_READ &&
+        !user_may_use(u, cmd, NEED_WRITE, spec->prefix, USER_BEGINS))
+        return denies(n, u, cmd, asker, spec->prefix, out);
+    return true;
+}
+
+static unsigned need_of(enum call_what what)
+{
+    if (what == CALL_RUN) return 0; /* it has drawn its name */
+    return what == CALL_SUBMIT || what == CALL_CANCEL || what == CALL_FORGET ? NEED_BOTH
+                                                                             : NEED_READ;
+}
+
 /* ---- results ---- */
 
 struct row {
@@ -112,13 +166,15 @@ static int by_key(const void *a, const void *b)
     return c ? c : (x->value.data > y->value.data) - (x->value.data < y->value.data);
 }
 
-/* A query's rows, in their order. */
-static size_t put_cells(struct bytes pairs, bool notes, struct reply *out)
+/* A query's rows, or its notes, in their order. */
+static void put_cells(struct bytes pairs, bool notes, struct reply *out)
 {
-    struct reader r = reader_of(pairs);
     struct gather_pair pair;
     size_t count = 0;
-    while (reader_left(&r) && gather_next(&r, &pair)) {
+    for (struct reader r = reader_of(pairs); reader_left(&r) && gather_next(&r, &pair);)
+        count += pair.note == notes;
+    notes ? reply_map(out, count) : reply_array(out, count);
+    for (struct reader r = reader_of(pairs); reader_left(&r) && gather_next(&r, &pair);) {
         if (pair.note != notes) continue;
         struct reader cells = reader_of(pair.value.bytes), ahead;
         size_t more = 0;
@@ -127,13 +183,11 @@ static size_t put_cells(struct bytes pairs, bool notes, struct reply *out)
         if (!notes) reply_array(out, 1 + more);
         reply_bulk(out, pair.key);
         while (reader_left(&cells)) reply_bulk(out, reader_blob(&cells));
-        count++;
     }
-    return count;
 }
 
 /* A Lua job's pairs, in the order of their keys: each reduce gave its own in that order. */
-static size_t put_pairs(struct bytes pairs, struct reply *out)
+static void put_pairs(struct bytes pairs, struct reply *out)
 {
     struct reader r = reader_of(pairs);
     struct gather_pair pair;
@@ -146,6 +200,7 @@ static size_t put_pairs(struct bytes pairs, struct reply *out)
         row[count++].value = reader_blob(&r);
     }
     if (count) qsort(row, count, sizeof *row, by_key);
+    reply_array(out, count);
     for (size_t i = 0; i < count; i++) {
         (void)task_value_get(row[i].value, &pair.value);
         reply_array(out, 2);
@@ -153,46 +208,70 @@ static size_t put_pairs(struct bytes pairs, struct reply *out)
         reply_bulk(out, task_value_text(&pair.value, number));
     }
     mem_free(row);
-    return count;
 }
 
-static void gathered(void *ctx, struct bytes pairs, const char *error)
+static void put_result(void *ctx) /* off the reactor */
 {
     struct inquiry *c = ctx;
-    struct reply out = reply_of(c);
-    struct buf rows = {0}, notes = {0};
-    struct reply to = {&rows, out.version}, aside = {&notes, out.version};
-    c->gather = NULL;
-    if (error) {
-        refuse(c, error);
-        return;
-    }
-    size_t count = c->query ? put_cells(pairs, false, &to) : put_pairs(pairs, &to);
-    size_t asides = c->query ? put_cells(pairs, true, &aside) : 0;
+    struct reply out = {&c->result, c->r->version};
     reply_map(&out, 2);
-    reply_bulk_str(&out, "rows"), reply_array(&out, count);
-    buf_append_bytes(out.out, buf_bytes(&rows));
-    reply_bulk_str(&out, "notes"), reply_map(&out, asides);
-    buf_append_bytes(out.out, buf_bytes(&notes));
-    buf_deinit(&rows), buf_deinit(&notes);
+    reply_bulk_str(&out, "rows");
+    c->query ? put_cells(buf_bytes(&c->pairs), false, &out) : put_pairs(buf_bytes(&c->pairs), &out);
+    reply_bulk_str(&out, "notes");
+    put_cells(c->query ? buf_bytes(&c->pairs) : (struct bytes){0}, true, &out);
+}
+
+static void result_put(void *ctx)
+{
+    struct inquiry *c = ctx;
+    node_begin(c->node);
+    if (c->putting.starved) return refuse(c, TEXT_MEMORY);
+    buf_deinit(&c->r->reply);
+    c->r->reply = c->result;
+    c->result = (struct buf){0};
+    budget_take(c->node, c->r->reply.size);
     finish(c);
+}
+
+static void gathered(void *ctx, struct buf *pairs, const char *error)
+{
+    struct inquiry *c = ctx;
+    c->gather = NULL;
+    if (error) return refuse(c, error);
+    c->pairs = *pairs;
+    *pairs = (struct buf){0};
+    c->putting.work =
+        (struct io_work){.run = put_result, .done = result_put, .ctx = c, .asked = true};
+    budget_work(c->node, &c->putting);
+}
+
+/* Results are large: one is fetched at a time, that of whoever asked first. */
+static void gather_first(struct node *n)
+{
+    struct inquiry *first = NULL;
+    for (struct list *l = n->jobs->calls.prev; l != &n->jobs->calls; l = l->prev) {
+        struct inquiry *c = LIST_OF(l, struct inquiry, link);
+        if (c->gathers) return;
+        if (c->winner) first = c;
+    }
+    if (!first) return;
+    first->gathers = true;
+    first->gather = gather_begin(n, first->id, first->winner, first->winners, JOB_PUBLISH_BYTES,
+                                 gathered, first);
 }
 
 static void gather(struct inquiry *c, struct bytes record, const struct job_record_head *h)
 {
     struct job_task *task = mem_zalloc(JOB_TASKS_MAX * sizeof *task);
-    struct gather_winner *w = mem_zalloc(h->reduces * sizeof *w);
     struct job j;
     job_init(&j, &(struct job_options){.epoch = UINT64_MAX, .reduces = h->reduces}, task,
              JOB_TASKS_MAX, NULL, 0);
     bool sound = job_record_decode(&j, record);
+    c->winner = mem_zalloc(h->reduces * sizeof *c->winner);
     for (uint32_t i = 0; sound && i < h->reduces; i++)
-        w[i] = (struct gather_winner){h->maps + i, task[h->maps + i].winner};
-    if (sound)
-        c->gather = gather_begin(c->node, c->id, w, h->reduces, JOB_PUBLISH_BYTES, gathered, c);
-    else
-        refuse(c, "ERR the job's record is of another version");
-    mem_free(task), mem_free(w);
+        c->winner[c->winners++] = (struct gather_winner){h->maps + i, task[h->maps + i].winner};
+    mem_free(task);
+    sound ? gather_first(c->node) : refuse(c, "ERR the job's record is of another version");
 }
 
 static void take_result(struct inquiry *c, const struct job_rows *rows, const struct job_spec *spec,
@@ -321,6 +400,9 @@ static void take_rows(struct inquiry *c, const struct job_rows *rows)
         return;
     }
     c->id = rows->job;
+    if (!may(c->node, c->r->ticket, c->r->client, c->r->command, need_of(c->what), rows->name,
+             &spec, &out))
+        return finish(c);
     switch ((enum call_what)c->what) {
     case CALL_CANCEL:
     case CALL_FORGET:
@@ -385,6 +467,8 @@ static void list_came(void *ctx, struct outcome got)
     struct reply to = {&items, out.version};
     struct job_summary s;
     size_t shown = 0;
+    const struct user *u = users_holder(c->node->access.users, c->r->ticket);
+    bool sees_all = !u || user_may_use(u, c->r->command, NEED_READ, BYTES(""), USER_BEGINS);
     if (got.type != OUTCOME_ARRAY) {
         pass_on(c, got);
         return;
@@ -392,6 +476,8 @@ static void list_came(void *ctx, struct outcome got)
     for (struct outcome row; outcome_next(&got, &row);) {
         bool sound = job_summary_get(row.bytes, &s);
         if (!sound || (s.phase >= JOB_DONE) != (c->what == CALL_HISTORY)) continue;
+        if (!sees_all && !user_may_use(u, c->r->command, NEED_READ, s.name, USER_KEY)) continue;
+        if (!sees_all) s.error.size = 0; /* it may name any key; STATUS knows which the job reads */
         shown++;
         reply_map(&to, 10);
         reply_bulk_str(&to, "name"), reply_bulk(&to, s.name);
@@ -450,6 +536,8 @@ static void submit(struct client *client, const struct command *cmd, const struc
         reply_errorf(out, "ERR %s", error.text);
         return;
     }
+    if (!may(client->node, client->ticket, client, cmd, need_of(what), spec.name, &spec, out))
+        return;
     if (run) {
         (void)snprintf(drawn, sizeof drawn, "run:%016" PRIx64, prng_u64(&client->node->random));
         spec.name = bytes_str(drawn);
@@ -480,8 +568,11 @@ static void job_command(struct local *l)
         return;
     }
     if (what == CALL_WAIT && !get_timeout(l->a, &ms, l->out)) return;
+    bool lists = what == CALL_LIST || what == CALL_HISTORY;
+    if (!lists && !may(l->n, l->c->ticket, l->c, l->cmd, need_of(what), l->a->v[2], NULL, l->out))
+        return;
     struct inquiry *c = inquiry_new(l->c, l->cmd, l->a, (enum call_what)what);
-    if (what == CALL_LIST || what == CALL_HISTORY) {
+    if (lists) {
         jobs_ask(c->node, "synod|job-read", &BYTES("LIST"), 1, list_came, c);
         return;
     }

@@ -26,8 +26,10 @@ bool seat_may_read_away(const struct command *cmd)
 uint64_t seat_work_max(const struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
     if (seat_may_read_away(cmd)) return n->config.read_ns;
-    bool on_keys = multi_takes(cmd) || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
-    return on_keys && !script_needs_no_keys(cmd, a) ? WRITE_TIMES * n->config.read_ns : UINT64_MAX;
+    bool may = cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE
+                   ? !script_needs_no_keys(cmd, a)
+                   : cmd->first && !(cmd->flags & (CMD_SCRIPT | CMD_SYSTEM | CMD_INTERNAL));
+    return may ? WRITE_TIMES * n->config.read_ns : UINT64_MAX;
 }
 
 static uint64_t somebody(const struct audience *a, uint8_t kind, struct bytes channel)

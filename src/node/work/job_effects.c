@@ -227,16 +227,16 @@ static void send_publication(struct owned *o, struct bytes texts)
     mem_free(p.v);
 }
 
-static void gathered(void *ctx, struct bytes pairs, const char *error)
+static void gathered(void *ctx, struct buf *pairs, const char *error)
 {
     struct owned *o = ctx;
     struct buf texts = {0};
     o->gather = NULL;
     if (error) {
-        publish_failed(o, bytes_str(error), bytes_begins(bytes_str(error), "TRYAGAIN"));
+        publish_failed(o, bytes_str(error), !bytes_begins(bytes_str(error), "ERR"));
         return;
     }
-    if (put_keys(o, pairs, &texts) > JOB_PUBLISH_KEYS)
+    if (put_keys(o, buf_bytes(pairs), &texts) > JOB_PUBLISH_KEYS)
         publish_failed(o,
                        BYTES("the result has more than 10000 keys, which is the most that INTO "
                              "writes at once; reduce to less, or use RETURN"),

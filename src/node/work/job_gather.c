@@ -108,7 +108,7 @@ static void gather_end(struct gather *g, const char *error)
     struct buf pairs = g->pairs;
     g->pairs = (struct buf){0};
     gather_cancel(g);
-    done(ctx, buf_bytes(&pairs), error);
+    done(ctx, &pairs, error);
     buf_deinit(&pairs);
 }
 
@@ -125,7 +125,8 @@ static void gather_ask(struct gather *g)
 static void piece_came(void *ctx, struct outcome got)
 {
     struct gather *g = ctx;
-    if (got.type == OUTCOME_STRING && budget_left(g->node)) {
+    if (got.type == OUTCOME_STRING && !budget_left(g->node)) return gather_end(g, TEXT_MEMORY);
+    if (got.type == OUTCOME_STRING) {
         buf_append_bytes(&g->pairs, got.bytes);
         budget_take(g->node, got.bytes.size);
         g->piece++;

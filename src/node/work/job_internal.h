@@ -44,7 +44,7 @@ void jobs_errands_free(struct node *n);
 struct gather;
 /* error: NULL, or a text for clients; pairs: of all winners, in the order of their tasks. The
  * gather is gone when it returns. */
-typedef void gather_done(void *ctx, struct bytes pairs, const char *error);
+typedef void gather_done(void *ctx, struct buf *pairs, const char *error); /* may take them */
 struct gather_winner {
     uint32_t task;
     struct job_attempt attempt;
