@@ -40,9 +40,9 @@ def write(node, tag):
         expect(not isinstance(reply, Err), words[:2], reply)
 
 
-def read(node, *tags):
+def read(node, *tags, samples=SAMPLES):
     for tag in tags:
-        for _, words, right in SAMPLES:
+        for _, words, right in samples:
             reply = node.cluster.ask(*tagged(words, tag), node=node)
             expect(reply == right, tag, words, reply)
 
@@ -65,10 +65,14 @@ def files_and_the_log_of_the_version_before_are_read(env):
     with tarfile.open(os.path.join(BEFORE, "data.tar.xz")) as data:
         data.extractall(c.nodes[0].dir)
     n = c.up().any()
-    read(n, "flushed", "logged")
+    *lasting, (words, _, _) = SAMPLES
+    done = tuple(c.ask(*tagged(words, tag)) for tag in ("logged", "flushed"))
+    expect(set(done) <= {1, 2}, "a token is kept for a day; after that its request is done once more", done)
+    read(n, "flushed", "logged", samples=lasting)
     until(10, "the level rises", lambda: is_risen(n))
     c.restart_all()
-    read(n, "flushed", "logged")
+    read(n, "flushed", "logged", samples=lasting)
+    expect(done == tuple(c.ask(*tagged(words, tag)) for tag in ("logged", "flushed")))
 
 
 @scenario(limit=300, backends=("epoll",))
