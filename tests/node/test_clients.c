@@ -367,4 +367,22 @@ TEST(a_node_that_has_not_joined_does_not_say_pong)
     cluster_deinit(&c);
 }
 
+TEST(config_set_changes_all_or_nothing)
+{
+    static const char *const wrong[] = {"maxclients none", "port 1", "no-such 1"};
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 1, 1, 0);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "CONFIG SET timeout 70 save 1", "+OK\r\n");
+    for (int i = 0; i < 3; i++) {
+        client_say(k, "CONFIG SET timeout 80 save 2 %s", wrong[i]);
+        assert_true(bytes_begins(client_reply(k, &reply), "-ERR"));
+        client_says(k, "CONFIG GET timeout save",
+                    "*4\r\n$7\r\ntimeout\r\n$2\r\n70\r\n$4\r\nsave\r\n$1\r\n1\r\n");
+    }
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

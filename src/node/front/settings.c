@@ -352,16 +352,20 @@ static const char *kept_value(const struct node *n, size_t i)
     return n->kept && n->kept[i] ? n->kept[i] : kept[i].value;
 }
 
-static bool kept_set(struct node *n, struct bytes name, struct bytes value)
+/* KEPT_COUNT: it is none of those. */
+static size_t kept_find(struct bytes name)
 {
     size_t i = 0;
     while (i < KEPT_COUNT && !bytes_equal_nocase(name, kept[i].name)) i++;
-    if (i == KEPT_COUNT || value.size > KEPT_MAX) return false;
+    return i;
+}
+
+static void kept_set(struct node *n, size_t i, struct bytes value)
+{
     if (!n->kept) n->kept = mem_zalloc(KEPT_COUNT * sizeof *n->kept);
     mem_free(n->kept[i]);
     n->kept[i] = mem_zalloc(value.size + 1);
     if (value.size) memcpy(n->kept[i], value.data, value.size);
-    return true;
 }
 
 void settings_deinit(struct node *n)
@@ -440,15 +444,6 @@ static const struct setting *setting_find(struct bytes name)
     return NULL;
 }
 
-static bool is_already(struct node *n, const struct setting *s, struct bytes value)
-{
-    struct buf now = {0};
-    s->get(n, &now);
-    bool same = bytes_equal(buf_bytes(&now), value);
-    buf_deinit(&now);
-    return same;
-}
-
 static bool names_twice(const struct cmd_args *a)
 {
     if (a->count / 2 > SETTING_COUNT + KEPT_COUNT + NODE_SETTINGS_MAX) return true;
@@ -458,49 +453,63 @@ static bool names_twice(const struct cmd_args *a)
     return false;
 }
 
+static bool set_fails(struct local *l, struct bytes name, const char *why)
+{
+    reply_errorf(l->out, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
+                 (int)name.size, (const char *)name.data, why);
+    return false;
+}
+
+/* Argument i names it. Appends what it was to `was`. */
+static bool set_one(struct local *l, uint32_t i, struct buf *was, uint32_t *decreed)
+{
+    struct bytes name = l->a->v[i], value = l->a->v[i + 1];
+    const struct setting *s = setting_find(name);
+    size_t at = kept_find(name);
+    if (outer_find(l->n, name) != SIZE_MAX) return true;
+    if (at < KEPT_COUNT && value.size <= KEPT_MAX) {
+        buf_append_bytes(was, bytes_str(kept_value(l->n, at)));
+        return kept_set(l->n, at, value), true;
+    }
+    if (!s) {
+        reply_errorf(l->out, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
+                     (int)(name.size < 64 ? name.size : 64), (const char *)name.data);
+        return false;
+    }
+    s->get(l->n, was);
+    if (!s->set)
+        return bytes_equal(buf_bytes(was), value) ||
+               set_fails(l, name, "can't set immutable config");
+    if (!s->set(l->n, value)) return set_fails(l, name, "argument couldn't be parsed");
+    if (s->decree && *decreed)
+        return reply_error(l->out, "ERR set what is the whole cluster's one at a time"), false;
+    if (s->decree) *decreed = i;
+    return true;
+}
+
+static void set_back(struct node *n, struct bytes name, struct bytes was)
+{
+    const struct setting *s = setting_find(name);
+    if (kept_find(name) < KEPT_COUNT) kept_set(n, kept_find(name), was);
+    if (s && s->set) (void)s->set(n, was);
+}
+
+/* All, or none. */
 static void local_config_set(struct local *l)
 {
-    uint32_t decreed = 0;
-    if (l->a->count % 2) {
-        reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
-        return;
-    }
-    if (names_twice(l->a))
-        return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
-    for (uint32_t i = 2; i + 1 < l->a->count; i += 2) {
-        struct bytes name = l->a->v[i];
-        const struct setting *s = setting_find(name);
-        int size = (int)(name.size < 64 ? name.size : 64);
-        if (outer_find(l->n, name) != SIZE_MAX) continue;
-        if (!s && kept_set(l->n, name, l->a->v[i + 1])) continue;
-        if (!s) {
-            reply_errorf(l->out,
-                         "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", size,
-                         (const char *)name.data);
-            return;
-        }
-        if (!s->set && is_already(l->n, s, l->a->v[i + 1])) continue;
-        if (!s->set) {
-            reply_errorf(l->out,
-                         "ERR CONFIG SET failed (possibly related to argument '%.*s') - can't set "
-                         "immutable config",
-                         size, (const char *)name.data);
-            return;
-        }
-        if (!s->set(l->n, l->a->v[i + 1])) {
-            reply_errorf(l->out,
-                         "ERR CONFIG SET failed (possibly related to argument '%.*s') - argument "
-                         "couldn't be parsed",
-                         size, (const char *)name.data);
-            return;
-        }
-        if (!s->decree) continue;
-        if (decreed)
-            return reply_error(l->out, "ERR set what is the whole cluster's one at a time");
-        decreed = i;
-    }
-    if (!outer_set(l)) return;
-    decreed ? setting_find(l->a->v[decreed])->decree(l, l->a->v[decreed + 1]) : reply_ok(l->out);
+    const struct cmd_args *a = l->a;
+    uint32_t decreed = 0, i = 2;
+    if (a->count % 2)
+        return reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
+    if (names_twice(a)) return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
+    struct buf *was = mem_zalloc(a->count / 2 * sizeof *was);
+    while (i < a->count && set_one(l, i, &was[i / 2], &decreed)) i += 2;
+    bool done = i == a->count && outer_set(l);
+    while (!done && (i -= 2)) set_back(l->n, a->v[i], buf_bytes(&was[i / 2]));
+    for (i = 0; i < a->count / 2; i++) buf_deinit(&was[i]);
+    mem_free(was);
+    if (done)
+        decreed ? setting_find(a->v[decreed])->decree(l, a->v[decreed + 1]) : reply_ok(l->out);
 }
 
 static void local_config_rewrite(struct local *l)
