@@ -201,6 +201,7 @@ enum mutant {
     MUTANT_MADE_UNLOCKED = 225,  /* what another thread made is done though its locks were lost */
     MUTANT_MADE_EARLY = 226,     /* ... or it is made before all that was pending is applied */
     MUTANT_MADE_UNWATCHED = 227, /* ... or nobody is told in which databases it writes */
+    MUTANT_MADE_ROAMS = 228,     /* ... or keys that it comes to are not locked */
 };
 
 #ifdef SYNOD_MUTANTS

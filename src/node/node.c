@@ -180,6 +180,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->remote);
     list_init(&n->wants);
     list_init(&n->memory.waiting[0]), list_init(&n->memory.waiting[1]);
+    list_init(&n->memory.locking);
     list_init(&n->learns);
     list_init(&n->gathering);
     list_init(&n->askers);

@@ -1,4 +1,5 @@
 #include "redis/scan.h"
+#include "shard/locks.h"
 #include "redis/user.h"
 
 #include "base/assert.h"
@@ -82,6 +83,12 @@ struct walk {
     bool stopped;
 };
 
+/* By a transaction that has seen it live, and may keep it. Who names the key waits for that. */
+static bool is_held(const struct view *v, const struct object *o)
+{
+    return v->locks && !v->locking && locks_read_by(v->locks, o->key, o->expire_ms);
+}
+
 /* In a slot the meta records of a database lie together. From any other record the walk jumps to
  * them: to those of this slot, or if they are behind it, of the next. */
 static bool walk_record(void *ctx, struct bytes key, struct bytes value)
@@ -101,7 +108,8 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     if (w->view->user && !user_may_read(w->view->user, w->view->db, o.key))
         o = (struct object){0}; /* it counts as work, and as nothing else */
 
-    if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms) o.type = OBJECT_NONE;
+    if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms && !is_held(w->view, &o))
+        o.type = OBJECT_NONE;
     uint64_t place = scan_slot_place(slot) | (be64_get(key.data + 1) & HASH48_MASK) >> HASH_REST;
     w->stopped = !w->each(w->ctx, place, &o);
     return !w->stopped;

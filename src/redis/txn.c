@@ -397,21 +397,15 @@ static void each_key(const struct command *c, const struct cmd_args *a,
     (void)multi_watched_keys(request.v[2], each, ctx);
 }
 
-struct listing {
-    struct buf *items;
-    enum lock_mode mode;
-};
-
-static void list_key(void *ctx, struct bytes key)
+static void list_key(void *items, struct bytes key)
 {
-    const struct listing *l = ctx;
-    locks_put_item(l->items, l->mode, key);
+    locks_put_item(items, LOCK_EXCLUSIVE, key);
 }
 
 void txn_items(const struct command *c, const struct cmd_args *a, struct buf *items)
 {
     struct buf row = {0};
-    each_key(c, a, list_key, &(struct listing){items, txn_mode(c)});
+    each_key(c, a, list_key, items);
     if (txn_row(c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
     buf_deinit(&row);
 }

@@ -98,7 +98,9 @@ bool txn_row(const struct command *c, const struct cmd_args *a, struct buf *out)
 /* May the command be evaluated now, or must it wait for locks? A LOCK takes what it asks for. False
  * too where what it asks for is not in slots [slot_lo, slot_hi). */
 bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now);
-/* Appends the locks (shard/locks.h) that keep all others from what a command of one group names. */
+/* Appends the locks (shard/locks.h) that keep all writers from what a command of one group names.
+ * They are exclusive even if it only reads: it deletes what has expired, and sharers that overlap
+ * would let no writer in. */
 void txn_items(const struct command *c, const struct cmd_args *a, struct buf *items);
 /* The effects of an APPLY whose transaction has its locks still; else nothing. */
 struct bytes txn_applies(const struct locks *l, const struct command *c, const struct cmd_args *a);

@@ -214,10 +214,64 @@ TEST(a_long_read_waits_for_who_keeps_its_key_from_expiring)
     client_says(k, "SET a v PX 400\r\nHSETEX b PX 400 FIELDS 1 f v", OK ":1\r\n");
     client_says(k, "BEGIN\r\nPERSIST a\r\nHPERSIST b FIELDS 1 f", OK ":1\r\n*1\r\n:1\r\n");
     cluster_run(&c, 600);
+    client_says(one, "KEYS a", "*1\r\n$1\r\na\r\n");
     client_say(one, "GET a"), client_say(two, "HGET b f");
     cluster_run(&c, 100);
     client_says(k, "COMMIT", OK);
     client_expect(one, "$1\r\nv\r\n"), client_expect(two, "$1\r\nv\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(long_execs_that_only_read_delete_an_expired_key_once)
+{
+    struct cluster c;
+    cluster_init_slow(&c);
+    uint32_t leader = cluster_leader(&c, 3);
+    struct client *k[] = {client_open(&c, leader), client_open(&c, leader)};
+    client_says(k[0], "SET a stays", OK);
+    for (int round = 0; round < 10; round++) {
+        client_says(k[0], "SET {a}gone v PX 5", OK);
+        cluster_run(&c, 7);
+        for (int i = 0; i < 2; i++) client_say(k[i], "MULTI\r\nGET {a}gone\r\nEXEC");
+        for (int i = 0; i < 2; i++) client_expect(k[i], OK QUEUED "*1\r\n$-1\r\n");
+        assert_int_equal(number_of(k[0], "DBSIZE"), 1);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_long_write_is_not_held_up_by_long_reads_of_its_key_or_of_others)
+{
+    static const char *const reads[] = {"SORT_RO a ALPHA", "GET a", "MULTI\r\nLLEN a\r\nEXEC"};
+    struct cluster c;
+    cluster_init_slow(&c);
+    uint32_t leader = cluster_leader(&c, 3);
+    struct client *k = client_open(&c, leader), *reader[12];
+    for (int i = 0; i < 12; i++) reader[i] = client_open(&c, leader);
+    for (int kind = 0; kind < 3; kind++) {
+        for (int i = 0; i < 12 * 200; i++) client_say(reader[i % 12], "%s", reads[kind]);
+        cluster_run(&c, 5);
+        uint64_t began = world_now(c.w);
+        assert_int_equal(number_of(k, "RPUSH a x"), kind + 1);
+        uint64_t took = world_now(c.w) - began;
+        size_t read = reader[0]->got.size;
+        cluster_run(&c, 10000);
+        assert_true(took < 200000000 && read < reader[0]->got.size / 2);
+        buf_clear(&reader[0]->got);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_long_sort_locks_the_keys_of_its_group_that_it_comes_to)
+{
+    struct cluster c;
+    cluster_init_slow(&c);
+    struct client *k = client_open(&c, cluster_other(&c, 3)), *other = client_open(&c, 0);
+    client_says(k, "RPUSH a x y\r\nMSET {a}x 1 {a}y 2", ":2\r\n" OK);
+    client_says(other, "BEGIN\r\nSET {a}x 3", OK OK);
+    client_say(k, "SORT a BY {a}* STORE {a}sorted\r\nLINDEX {a}sorted 0");
+    cluster_run(&c, 100);
+    client_says(other, "COMMIT", OK);
+    client_expect(k, ":2\r\n$1\r\ny\r\n");
     cluster_deinit(&c);
 }
 

@@ -9,7 +9,7 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Crew, Err, expect, main, scenario, until
+from harness import Crew, Err, Load, expect, main, scenario, until
 
 WORKERS = 4
 AGAIN = ("UNKNOWN", "TRYAGAIN", "CLUSTERDOWN", "TXNABORT", "OOM", "EXECABORT")
@@ -171,12 +171,14 @@ def snapshots_and_jobs_read_every_type(env):
 
 
 @scenario(limit=60, backends=("epoll",))
-def what_would_take_too_long_is_refused_and_harms_nobody(env):
-    c = env.cluster(groups=1).up()
-    a = c.nodes[0]
-    reply = a.do("SADD", "s", *range(200000))
-    expect(isinstance(reply, Err) and "in parts" in reply, reply)
-    expect(a.do("EXISTS", "s") == 0 and a.do("SADD", "s", *range(5000)) == 5000)
+def long_writes_beside_short_ones_lose_nothing(env):
+    c = env.cluster(groups=1, log_mib=32).up()
+    with Load(c.nodes, pause=0.001) as load:
+        for i, n in enumerate(c.nodes):
+            expect(n.do("SADD", "s", *range(i * 100000, i * 100000 + 200000)) == (100000 if i else 200000))
+        expect(c.nodes[0].do("ZUNIONSTORE", "z", 1, "s") == c.nodes[1].do("ZINTERCARD", 2, "z", "s") == 400000)
+    load.check(c.any())
+    c.expect_equal_digests()
 
 
 @scenario(limit=60, backends=("epoll",))

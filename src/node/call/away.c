@@ -81,23 +81,25 @@ struct away {
     uint16_t slot_lo;
     int64_t now_ms;
     uint64_t seed;
-    size_t wanted; /* by the reply */
+    size_t reply_wants;
     /* whoever reads */
     struct budget_work job;
     struct view view;
     struct buf reply;
     struct lent lent;
-    struct locks locks; /* beside a read: who may keep a key from expiring */
+    struct locks locks; /* beside a read: who may keep a key from expiring; else its own */
+    struct buf wanted;  /* locks (items) of keys that it came to, and has not */
     struct engine_iter *scan;
     struct buf lo, hi; /* of the group's rows */
-    bool failed, barred, watches_hold;
+    bool failed, barred, watches_hold, locks_more;
 };
 
 static void state_free(struct away *a)
 {
     if (a->state) space_pin_end(a->state, a->scan);
     space_pin_free(a->state);
-    a->state = NULL;
+    users_release(a->users);
+    a->state = NULL, a->scan = NULL, a->users = NULL;
 }
 
 static struct lock_owner *owner_of(const struct away *a)
@@ -114,13 +116,12 @@ void away_free(struct request *r)
         group_signal(a->group, CAUSE_LOCK);
     }
     if (a->made.view) ahead_free(r);
-    buf_deinit(&a->reply);
+    buf_deinit(&a->reply), buf_deinit(&a->wanted);
     locks_clear(&a->locks);
     lent_free(&a->lent);
     state_free(a);
     buf_deinit(&a->lo), buf_deinit(&a->hi);
     view_deinit(&a->view);
-    users_release(a->users);
     mem_free(a);
     r->away = NULL;
 }
@@ -183,11 +184,14 @@ static bool is_barred(struct away *a)
     return barred;
 }
 
-/* Keys that it has not named are for a coordinator to lock. */
+/* Keys that it has not named (SORT BY) are locked too, and it runs again. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
-    (void)ctx, (void)key, (void)writes;
-    v->refused = VIEW_FOREIGN;
+    struct away *a = ctx;
+    (void)writes;
+    if (slot_of(key) < v->slot_lo || slot_of(key) >= v->slot_hi) v->refused = VIEW_FOREIGN;
+    if (locks_bar(&a->locks, key, LOCK_EXCLUSIVE) || MUTANT(MUTANT_MADE_ROAMS)) return !v->refused;
+    locks_put_item(&a->wanted, LOCK_EXCLUSIVE, key);
     return false;
 }
 
@@ -197,12 +201,14 @@ static void run(void *ctx)
     struct request *r = a->r;
     struct view *v = &a->view;
     struct reply out = {&a->reply, r->version};
+    if (a->wanted.size) (void)locks_take(&a->locks, a->id, 0, buf_bytes(&a->wanted), 0);
+    buf_clear(&a->wanted);
     a->barred = is_barred(a);
     if (a->barred || a->failed) return;
     a->id.seq ? command_run(r->command, v, &r->args, &out) : r->command->fn(v, &r->args, &out);
     if (!v->missed) view_compact(v);
     lent_free(&a->lent); /* the reply may wait for long */
-    a->wanted = seat_reply_wants(v, 0);
+    a->reply_wants = seat_reply_wants(v, 0);
 }
 
 /* ---- the answer ---- */
@@ -270,14 +276,16 @@ static void done(void *ctx)
         return;
     }
     if (a->id.seq && !a->job.starved && !a->failed) {
-        a->made = (struct made){&a->view, buf_bytes(&a->view.effects), &a->reply};
-        if (a->view.refused) a->made.effects.size = 0;
+        if (a->view.refused) a->wanted.size = a->view.effects.size = 0;
+        if (!a->wanted.size)
+            a->made = (struct made){&a->view, buf_bytes(&a->view.effects), &a->reply};
+        a->locks_more = a->wanted.size;
         state_free(a);
         group_signal(g, CAUSE_ANY);
         return;
     }
     if (a->view.refused == VIEW_REPLY_TOO_LARGE && a->view.reply_max < REPLY_MAX) {
-        n->reply_wanted = a->wanted;
+        n->reply_wanted = a->reply_wants;
         away_free(r);
         room_lacks(r);
         return;
@@ -323,6 +331,7 @@ bool away_lock(struct request *r, struct group *g)
     if (!o) return false;
     struct away *a = away_new(r, g);
     a->id = o->id;
+    a->job.locks = true;
     a->now_ms = o->since_ms = g->node->view.now_ms;
     a->watches_hold = g->node->view.watches_hold;
     if (MUTANT(MUTANT_MADE_EARLY)) a->after = 0;
@@ -358,10 +367,11 @@ static void keep_state(struct away *a, struct group *g)
     a->users = seat_equip_away(g->node, a->r->ticket, v);
     v->db = a->r->db;
     v->keys = tally_of(&s->tally, v->db).keys;
+    buf_clear(&a->reply);
     v->reply = &a->reply;
     v->reply_max = room_now(a->r);
     if (a->id.seq) {
-        v->touch = touch;
+        v->touch = touch, v->touch_ctx = a;
         v->watches_hold = a->watches_hold;
         v->effects_max = s->effects_max;
     } else {
@@ -370,7 +380,7 @@ static void keep_state(struct away *a, struct group *g)
     }
 }
 
-void away_look(struct request *r, struct group *g)
+bool away_look(struct request *r, struct group *g)
 {
     struct away *a = r->away;
     if (!a) { /* who locks a key later finds it expired too, if this does */
@@ -378,10 +388,17 @@ void away_look(struct request *r, struct group *g)
         a->now_ms = group_time_ms(g);
         locks_copy(&a->locks, &g->locks);
     }
-    if (g->shard->applied < a->after) return;
+    if (a->locks_more) {
+        if (locks_take(&g->locks, a->id, r->age, buf_bytes(&a->wanted), g->node->now) == LOCKS_WAIT)
+            return false;
+        a->locks_more = false;
+        a->after = g->shard->written_high;
+    }
+    if (g->shard->applied < a->after) return true;
     keep_state(a, g);
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .asked = true};
     r->state = REQUEST_FETCHING;
     g->node->stats.away++;
     budget_work(g->node, &a->job);
+    return true;
 }

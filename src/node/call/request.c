@@ -598,7 +598,9 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (!ahead_write(r, g, away_made(r))) return ATTEMPT_WAITS;
     if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
     bool away = locked ? !away_made(r) : r->lengthy && seat_may_read_away(r->command);
-    return away ? (away_look(r, g), ATTEMPT_WAITS) : evaluate(r, g);
+    if (!away) return evaluate(r, g);
+    r->barred = !away_look(r, g);
+    return r->barred ? waits_for(r, g, CAUSE_LOCK) : ATTEMPT_WAITS;
 }
 
 static void request_fetched(void *ctx, struct space_fetch *f)

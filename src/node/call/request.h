@@ -220,8 +220,8 @@ bool lent_before(const struct lent *l, struct bytes key, struct bytes *value);
 struct bytes lend(struct lent *l, struct bytes key, struct bytes value); /* not lent before */
 void lent_free(struct lent *l);
 /* One step toward it, for a `lengthy` request in its group's waiting list that could be evaluated
- * now. Its arguments must be its own. */
-void away_look(struct request *r, struct group *g);
+ * now. Its arguments must be its own. False: it waits for more locks. */
+bool away_look(struct request *r, struct group *g);
 /* One that does more than read has just been found to take long: locks its keys. False: it must
  * wait for that. */
 bool away_lock(struct request *r, struct group *g);

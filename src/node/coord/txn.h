@@ -60,7 +60,7 @@ struct transaction {
     uint32_t used; /* ... and before that, to so many that are */
     uint32_t evaluations;
     /* Of the command that is evaluated: */
-    uint64_t spent;        /* ns, in evaluations */
+    uint64_t spent;        /* ns, in evaluations on the reactor */
     bool finds_keys;       /* it comes to keys by itself, as scripts do */
     uint32_t found;        /* ... so many locks were asked for in that way */
     bool lengthy;          /* it is evaluated on another thread: */

@@ -9,7 +9,6 @@ struct txn_away {
     struct transaction *t;
     struct users *users; /* held */
     struct view own;     /* unless it is an open one, which has a view */
-    uint64_t began;
 };
 
 static struct view *view_of(struct txn_away *a)
@@ -45,7 +44,6 @@ static void done(void *ctx)
     node_begin(t->node);
     io_doing(t->node->io, t->r->command->name, UINT32_MAX);
     t->away = NULL;
-    t->spent += t->node->now - a->began;
     if (t->given_up)
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     else if (a->job.starved)
@@ -59,7 +57,7 @@ static void done(void *ctx)
 void transaction_go_away(struct transaction *t)
 {
     struct txn_away *a = t->away = mem_zalloc(sizeof *a);
-    *a = (struct txn_away){.t = t, .began = t->node->now};
+    *a = (struct txn_away){.job.locks = true, .t = t};
     struct view *v = view_of(a);
     transaction_equip(t, v);
     a->users = seat_equip_away(t->node, t->r->ticket, v);

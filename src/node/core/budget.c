@@ -33,10 +33,18 @@ bool budget_left(struct node *n)
     return n->memory.seen + n->memory.since < enough;
 }
 
+static struct list *next_waiting(struct node *n, bool asked)
+{
+    struct list *others = &n->memory.waiting[asked];
+    if (!asked || list_empty(&n->memory.locking)) return list_pop(others);
+    n->memory.lockers_turn = !n->memory.lockers_turn || list_empty(others);
+    return list_pop(n->memory.lockers_turn ? &n->memory.locking : others);
+}
+
 static void begin_some(struct node *n, bool asked)
 {
     struct list *l;
-    while (n->memory.running[asked] < AT_ONCE && (l = list_pop(&n->memory.waiting[asked]))) {
+    while (n->memory.running[asked] < AT_ONCE && (l = next_waiting(n, asked))) {
         struct budget_work *w = LIST_OF(l, struct budget_work, link);
         w->starved = !budget_left(n);
         n->memory.running[asked]++;
@@ -64,6 +72,6 @@ void budget_work(struct node *n, struct budget_work *w)
 {
     w->node = n;
     w->outer = (struct io_work){work_run, work_done, w, .asked = w->work.asked};
-    list_push(&n->memory.waiting[w->work.asked], &w->link);
+    list_push(w->locks ? &n->memory.locking : &n->memory.waiting[w->work.asked], &w->link);
     begin_some(n, w->work.asked);
 }

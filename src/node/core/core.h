@@ -155,7 +155,8 @@ struct node {
     int64_t begin_ms_max; /* BEGIN: the longest TIMEOUT that a client may ask for */
     struct {
         uint64_t seen, since, at; /* resident bytes, what was taken in since, the next look */
-        struct list waiting[2];   /* budget_work, by io_work.asked */
+        struct list waiting[2], locking; /* budget_work: by io_work.asked; those that have locks */
+        bool lockers_turn;
         uint32_t running[2];
     } memory;           /* budget.c */
     struct list traces; /* TRACE commands under way (trace.c) */
@@ -189,6 +190,8 @@ bool budget_left(struct node *n);
  * each begins: beyond it `run` is left out, and `done` finds `starved`. */
 struct budget_work {
     struct io_work work; /* the caller's to fill in */
+    bool locks; /* it is `asked`, and others wait for its keys: it takes turns with the first of
+                   those without */
     bool starved;
     struct node *node;
     struct list link;

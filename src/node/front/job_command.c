@@ -124,33 +124,34 @@ static bool denies(struct node *n, const struct user *u, const struct command *c
     return false;
 }
 
-/* A job's name is guarded as a key is. `need`: of that name; 0: none. Who has to do with a job must
- * be one who may read all that it reads; who submits or ends it, write what it writes. spec may be
- * NULL. */
-static bool may(struct node *n, uint32_t ticket, struct client *asker, const struct command *cmd,
-                unsigned need, struct bytes name, const struct job_spec *spec, struct reply *out)
+/* What of a job the user has no right to; NULL: nothing. */
+static const struct bytes *beyond(const struct user *u, const struct command *cmd,
+                                  const struct job_spec *s, bool changes)
 {
-    const struct user *u = users_holder(n->access.users, ticket);
-    if (!u) return true;
-    if (need && !user_may_use(u, cmd, need, name, USER_KEY))
-        return denies(n, u, cmd, asker, name, out);
-    if (!spec) return true;
-    if (spec->kind != JOB_KIND_TASKS && !user_may_use(u, cmd, NEED_READ, spec->match, USER_MATCHES))
-        return denies(n, u, cmd, asker, spec->match, out);
-    if (spec->query.op == JOB_OP_JOIN &&
-        !user_may_use(u, cmd, NEED_READ, spec->query.argument, USER_MATCHES))
-        return denies(n, u, cmd, asker, spec->query.argument, out);
-    if (spec->into && need != NEED_READ &&
-        !user_may_use(u, cmd, NEED_WRITE, spec->prefix, USER_BEGINS))
-        return denies(n, u, cmd, asker, spec->prefix, out);
-    return true;
+    if (s->kind != JOB_KIND_TASKS && !user_may_use(u, cmd, NEED_READ, s->match, USER_MATCHES))
+        return &s->match;
+    if (s->query.op == JOB_OP_JOIN &&
+        !user_may_use(u, cmd, NEED_READ, s->query.argument, USER_MATCHES))
+        return &s->query.argument;
+    if (s->into && changes && !user_may_use(u, cmd, NEED_WRITE, s->prefix, USER_BEGINS))
+        return &s->prefix;
+    return NULL;
 }
 
-static unsigned need_of(enum call_what what)
+/* A job's name is guarded as a key is, unless RUN has drawn it. Who has to do with a job must be
+ * one who may read all that it reads; who submits or ends it, write what it writes. spec may be
+ * NULL. */
+static bool may(struct node *n, uint32_t ticket, struct client *asker, const struct command *cmd,
+                enum call_what what, struct bytes name, const struct job_spec *spec,
+                struct reply *out)
 {
-    if (what == CALL_RUN) return 0; /* it has drawn its name */
-    return what == CALL_SUBMIT || what == CALL_CANCEL || what == CALL_FORGET ? NEED_BOTH
-                                                                             : NEED_READ;
+    const struct user *u = users_holder(n->access.users, ticket);
+    bool changes = what <= CALL_RUN || what == CALL_CANCEL || what == CALL_FORGET;
+    if (!u) return true;
+    if (what != CALL_RUN && !user_may_use(u, cmd, changes ? NEED_BOTH : NEED_READ, name, USER_KEY))
+        return denies(n, u, cmd, asker, name, out);
+    const struct bytes *wrong = spec ? beyond(u, cmd, spec, changes) : NULL;
+    return !wrong || denies(n, u, cmd, asker, what <= CALL_RUN ? *wrong : name, out);
 }
 
 /* ---- results ---- */
@@ -400,8 +401,7 @@ static void take_rows(struct inquiry *c, const struct job_rows *rows)
         return;
     }
     c->id = rows->job;
-    if (!may(c->node, c->r->ticket, c->r->client, c->r->command, need_of(c->what), rows->name,
-             &spec, &out))
+    if (!may(c->node, c->r->ticket, c->r->client, c->r->command, c->what, rows->name, &spec, &out))
         return finish(c);
     switch ((enum call_what)c->what) {
     case CALL_CANCEL:
@@ -536,8 +536,7 @@ static void submit(struct client *client, const struct command *cmd, const struc
         reply_errorf(out, "ERR %s", error.text);
         return;
     }
-    if (!may(client->node, client->ticket, client, cmd, need_of(what), spec.name, &spec, out))
-        return;
+    if (!may(client->node, client->ticket, client, cmd, what, spec.name, &spec, out)) return;
     if (run) {
         (void)snprintf(drawn, sizeof drawn, "run:%016" PRIx64, prng_u64(&client->node->random));
         spec.name = bytes_str(drawn);
@@ -569,8 +568,7 @@ static void job_command(struct local *l)
     }
     if (what == CALL_WAIT && !get_timeout(l->a, &ms, l->out)) return;
     bool lists = what == CALL_LIST || what == CALL_HISTORY;
-    if (!lists && !may(l->n, l->c->ticket, l->c, l->cmd, need_of(what), l->a->v[2], NULL, l->out))
-        return;
+    if (!lists && !may(l->n, l->c->ticket, l->c, l->cmd, what, l->a->v[2], NULL, l->out)) return;
     struct inquiry *c = inquiry_new(l->c, l->cmd, l->a, (enum call_what)what);
     if (lists) {
         jobs_ask(c->node, "synod|job-read", &BYTES("LIST"), 1, list_came, c);

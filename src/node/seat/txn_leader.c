@@ -75,7 +75,7 @@ struct lock_owner *txn_lock_here(struct group *g, uint64_t age, const struct com
                                  const struct cmd_args *a)
 {
     struct buf items = {0};
-    if (is_quiet(g, age)) return NULL;
+    if (is_quiet(g, age) || g->signalled & CAUSE_LOCK) return NULL; /* who waits is tried first */
     struct txn_id id = txn_new_id(g->node);
     txn_items(cmd, a, &items);
     (void)locks_take(&g->locks, id, age, buf_bytes(&items), g->node->now);
