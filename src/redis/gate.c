@@ -15,7 +15,8 @@ static bool has_rights(const struct gate *g, const struct command *c, const stru
     struct buf text = {0};
     if (!d.kind && g->way == GATE_SCRIPT && g->user->audit && all->called)
         all->called(all->ctx, g->user, c, a, g->db);
-    if (!d.kind) return user_note_pass(g->user, c, a, g->db), true;
+    if (!d.kind && !g->user->audit) user_note_pass(g->user, c, a, g->db);
+    if (!d.kind) return true;
     if (all->denied)
         all->denied(all->ctx, g->user, &d,
                     g->way == GATE_SCRIPT   ? "lua"
@@ -45,10 +46,10 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
         return REFUSE("ERR '%s' is there once all nodes are upgraded: it needs level %u, and the "
                       "cluster is at %u (INFO server)",
                       c->name, c->level, g->level);
-    if (g->user && !g->level && !(c->flags & CMD_NOAUTH))
+    if (!g->user || user_passes(g->user, c, a, g->db)) return true;
+    if (!g->level && !(c->flags & CMD_NOAUTH))
         return REFUSE("NOPERM a user with limited rights is served once all nodes are upgraded: "
                       "older ones would not heed them");
-    if (!g->user || (g->way != GATE_SCRIPT && user_passes(g->user, c, a, g->db))) return true;
     return has_rights(g, c, a, out);
 }
 
