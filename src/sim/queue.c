@@ -184,7 +184,10 @@ void queues_free(struct queues *q)
 void queues_demand(struct queues *q)
 {
     if (!q) return;
-    for (uint32_t i = GIVER + 1; i < q->callers.count; i++) q->wants[i] = true;
+    /* Where even one push locks its key, who asks meanwhile is quicker each time than those who
+     * wait (docs/GUARANTEES.md; seed 40925). All jobs must be taken all the same. */
+    bool in_turn = q->callers.s->knobs.read_ns != 1;
+    for (uint32_t i = GIVER + 1; i < q->callers.count; i++) q->wants[i] = in_turn;
     callers_wait_long(&q->callers);
 }
 

@@ -123,7 +123,7 @@ static void draw_knobs(struct sim *s)
                         ? 50 * MICROSECOND
                         : draw(s, 1, c->election_ms < 640 ? c->election_ms / 16 : 40) * MILLISECOND;
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
-    c->read_ns = PICK(s, 0, 0, 1, 1000); /* 1: each read is done on another thread */
+    c->read_ns = PICK(s, 0, 0, 1, 1000); /* 1: each command is done on another thread */
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
     s->result->cover.one_node += s->founders == 1;
     s->result->cover.five_nodes += s->founders == 5;

@@ -270,7 +270,12 @@ static void done(void *ctx)
         away_free(r);
         return;
     }
-    if (a->barred || a->view.refused == VIEW_LOCKED) {
+    r->barred = a->view.refused == VIEW_LOCKED;
+    if (r->barred) {
+        away_free(r);
+        return group_busy(g); /* again at the next look: the lock may be gone by now */
+    }
+    if (a->barred) {
         away_free(r);
         group_signal(g, CAUSE_ANY); /* again */
         return;
