@@ -34,6 +34,7 @@ static void config_defaults(struct node_config *c)
         c->memory_bytes = (size_t)(c->budget_bytes / (2 * MEMORY_FULL));
     if (!c->cache_bytes) c->cache_bytes = 32u << 20;
     default_u64(&c->read_ns, 2 * MS);
+    default_u64(&c->write_ns, 5 * c->read_ns);
     default_u32(&c->lease_ms, 400);
     default_u32(&c->drift_ppm, 5000);
     default_u32(&c->heartbeat_ms, 50);

@@ -84,10 +84,11 @@ struct node_config {
     uint64_t budget_bytes; /* of the process; beyond it clients' commands are refused; 0: none */
     size_t memory_bytes; /* of recent and frozen tables, before the largest is flushed; 0: 64 MiB */
     size_t cache_bytes;  /* value cache; 0: 32 MiB */
-    uint64_t read_ns; /* what a read may compute in a turn, roughly (a write: 5 times as much): then
-                         it is done on another thread; 0: 2 ms */
-    uint32_t lease_ms;        /* 0: 400 */
-    uint32_t drift_ppm;       /* 0: 5000 */
+    uint64_t read_ns;    /* what a read may compute in a turn, roughly: then it is done on another
+                            thread; 0: 2 ms */
+    uint64_t write_ns;   /* the same of what needs locks there, and a copy; 0: five times as much */
+    uint32_t lease_ms;   /* 0: 400 */
+    uint32_t drift_ppm;  /* 0: 5000 */
     uint32_t heartbeat_ms;    /* 0: 50 */
     uint32_t election_ms;     /* 0: 300 */
     uint32_t campaigns_max;   /* groups of this node that campaign at once; 0: 128 */

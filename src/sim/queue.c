@@ -158,11 +158,21 @@ void queues_judge(struct queues *q)
 static const struct caller_owner queues_owner = {"taker", 'Q', queues_ask, queues_ended,
                                                  .anywhere = true};
 
+static bool draws_queues(const struct sim *s, struct prng *random)
+{
+    prng_init(random, hash_mix(s->options.seed ^ 0x7175657565));
+    return prng_below(random, 3) == 0;
+}
+
+bool queues_take_part(const struct sim *s)
+{
+    return draws_queues(s, &(struct prng){0});
+}
+
 struct queues *queues_new(struct sim *s)
 {
     struct prng random;
-    prng_init(&random, hash_mix(s->options.seed ^ 0x7175657565));
-    if (prng_below(&random, 3)) return NULL;
+    if (!draws_queues(s, &random)) return NULL;
     struct queues *q = mem_zalloc(sizeof *q);
     q->callers = (struct callers){.owner = &queues_owner, .ctx = q, .random = random};
     q->callers.count = (uint32_t)draw(q, 3, CALLERS_MAX);
@@ -184,10 +194,7 @@ void queues_free(struct queues *q)
 void queues_demand(struct queues *q)
 {
     if (!q) return;
-    /* Where even one push locks its key, who asks meanwhile is quicker each time than those who
-     * wait (docs/GUARANTEES.md; seed 40925). All jobs must be taken all the same. */
-    bool in_turn = q->callers.s->knobs.read_ns != 1;
-    for (uint32_t i = GIVER + 1; i < q->callers.count; i++) q->wants[i] = in_turn;
+    for (uint32_t i = GIVER + 1; i < q->callers.count; i++) q->wants[i] = true;
     callers_wait_long(&q->callers);
 }
 

@@ -124,6 +124,9 @@ static void draw_knobs(struct sim *s)
                         : draw(s, 1, c->election_ms < 640 ? c->election_ms / 16 : 40) * MILLISECOND;
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
     c->read_ns = PICK(s, 0, 0, 1, 1000); /* 1: each command is done on another thread */
+    /* But for single pushes beside takers, who must be served in turn: a push that locks its key
+     * lets newcomers pass those who wait (docs/GUARANTEES.md; seed 40925). */
+    if (c->read_ns == 1 && queues_take_part(s)) c->write_ns = 5000;
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
     s->result->cover.one_node += s->founders == 1;
     s->result->cover.five_nodes += s->founders == 5;

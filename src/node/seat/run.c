@@ -12,9 +12,8 @@
 #include "redis/script.h"
 #include "redis/txn.h"
 
-#define AWAY_NS     (10000 * MS) /* on another thread: as long as an answer is waited for */
-#define WRITE_TIMES 5u           /* as long as a read: elsewhere it costs locks, and a copy */
-#define ROOM_STEP   8u           /* what a reply may take, that took more than its room */
+#define AWAY_NS   (10000 * MS) /* on another thread: as long as an answer is waited for */
+#define ROOM_STEP 8u           /* what a reply may take, that took more than its room */
 
 bool seat_may_read_away(const struct command *cmd)
 {
@@ -29,7 +28,7 @@ uint64_t seat_work_max(const struct node *n, const struct command *cmd, const st
     bool may = cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE
                    ? !script_needs_no_keys(cmd, a)
                    : cmd->first && !(cmd->flags & (CMD_SCRIPT | CMD_SYSTEM | CMD_INTERNAL));
-    return may ? WRITE_TIMES * n->config.read_ns : UINT64_MAX;
+    return may ? n->config.write_ns : UINT64_MAX;
 }
 
 static uint64_t somebody(const struct audience *a, uint8_t kind, struct bytes channel)
