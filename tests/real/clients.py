@@ -163,8 +163,15 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
     for i in range(300):
         p.incr(f"c:{i}")
     expect(p.execute() == [i + 1 for i in range(300)], "a pipeline over all nodes")
-    expect(sum(1 for _ in r.scan_iter("c:*")) >= 300)
     r.close()
+
+    def scanned():
+        """By a client that has met no MOVED, while no leadership moves: else it leaves masters out (docs/CONNECT.md)."""
+        before, fresh = c.leaders(), RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", n.port) for n in c.nodes], socket_timeout=15)
+        found = set(fresh.scan_iter("c:*"))
+        fresh.close()
+        return before and before == c.leaders() and [found]
+    expect(len(until(20, "no leadership moves during a SCAN", scanned)[0]) == 300)
     c.nodes[0].kill()
 
     def all_again():
