@@ -4,6 +4,7 @@
 #include "base/trace.h"
 
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -57,8 +58,16 @@ static void ask_huge(const void *p, size_t size)
     (void)madvise((void *)lo, hi - lo, MADV_HUGEPAGE);
 }
 
+static _Atomic uint64_t taken;
+
+uint64_t mem_taken(void)
+{
+    return atomic_load_explicit(&taken, memory_order_relaxed);
+}
+
 static void *mem_check(void *p, size_t size)
 {
+    if (size >= MEM_COUNTED_FROM) atomic_fetch_add_explicit(&taken, size, memory_order_relaxed);
     if (p && size >= HUGE_FROM) ask_huge(p, size);
     if (p || size == 0) return p;
     fprintf(stderr,

@@ -5,6 +5,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#define MUCH (64u << 10)
+
 void buf_deinit(struct buf *b)
 {
     mem_free(b->data);
@@ -38,6 +40,27 @@ void buf_drop_front(struct buf *b, size_t size)
     if (size == 0) return;
     b->size -= size;
     memmove(b->data, b->data + size, b->size);
+}
+
+void buf_move(struct buf *to, struct buf *from)
+{
+    if (to->size || from->size <= MUCH) {
+        buf_append_bytes(to, buf_bytes(from));
+        return buf_take_back(from, 0);
+    }
+    buf_deinit(to);
+    *to = *from;
+    *from = (struct buf){0};
+}
+
+void buf_take_back(struct buf *b, size_t size)
+{
+    ASSERT(size <= b->size);
+    b->size = size;
+    if (b->capacity <= MUCH || b->capacity <= 4 * size) return;
+    struct buf rest = buf_copy(buf_bytes(b));
+    buf_deinit(b);
+    *b = rest;
 }
 
 void buf_printf(struct buf *b, const char *format, ...)

@@ -106,6 +106,11 @@ static inline struct bytes reader_blob(struct reader *r)
     return s;
 }
 
+/* Appends all of `from`, which is empty then. Where `to` was, much is not copied. */
+void buf_move(struct buf *to, struct buf *from);
+/* Takes back what was appended behind the first `size` bytes, with its memory if that is much. */
+void buf_take_back(struct buf *b, size_t size);
+
 /* Lets go of what was taken from the front of a queue, *at bytes, when that is worth it. */
 static inline void buf_drop_taken(struct buf *queue, size_t *at)
 {

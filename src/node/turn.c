@@ -110,6 +110,7 @@ static void release(struct node *n)
     for (struct list *l = n->waiting.next; l != &n->waiting; l = next) {
         next = l->next;
         client_release(LIST_OF(l, struct client, waiting));
+        budget_look(n);
     }
 }
 

@@ -49,6 +49,7 @@ enum cmd_flag {
     CMD_PUBLISH = 1 << 26,   /* has no keys, and leaves a notice in any view (redis/notice.h) */
     CMD_LISTENING = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
     CMD_PAUSED = 1 << 28,    /* only reads, but writes in Redis: CLIENT PAUSE WRITE holds it back */
+    CMD_BULKY = 1 << 29,     /* local or system, and its reply is large: the memory budget holds */
 };
 
 /* The few that a node does something about, beside running them. */

@@ -125,6 +125,7 @@ void content_reply(struct view *v, const struct object *o, size_t from, size_t s
         return;
     }
     reply_bulk_head(out, size);
+    if (!view_reply_takes(v, out->out, size + 2)) return;
     if (content_read(v, o, from, size, out->out)) buf_append(out->out, "\r\n", 2);
 }
 

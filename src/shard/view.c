@@ -56,6 +56,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->hits = v->absent = v->expired = 0;
     v->work_max = UINT64_MAX;
     v->reply = NULL;
+    v->reply_lacks = 0;
     v->watch = NULL;
     v->locks = NULL;
     v->scripts = NULL;
@@ -123,6 +124,15 @@ bool view_work(struct view *v, uint64_t ns)
 {
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
     if (v->work > v->work_max) view_refuse(v, VIEW_LONG);
+    return !v->missed;
+}
+
+bool view_reply_takes(struct view *v, const struct buf *out, size_t size)
+{
+    if (out == v->reply && out->size + size > v->reply_max && !v->missed) {
+        view_refuse(v, VIEW_REPLY_TOO_LARGE);
+        v->reply_lacks = size;
+    }
     return !v->missed;
 }
 

@@ -88,6 +88,7 @@ struct view {
     uint64_t leadership;     /* this leader's, and no other's */
     const struct buf *reply; /* watched while the command reads: refused beyond reply_max bytes. */
     size_t reply_max;        /* NULL after view_begin: not watched */
+    size_t reply_lacks;      /* bytes that were refused by view_reply_takes */
     struct script_runner *scripts; /* the runner's, for EVAL and its like; NULL after view_begin */
     struct content_ahead *ahead; /* what of the command is written already; NULL after view_begin */
     const struct made_ahead *taken; /* the same of effects that were made elsewhere */
@@ -136,6 +137,8 @@ void view_refuse(struct view *v, enum view_refusal why);
 /* Says that the command is about to compute for so long, beside what it reads. False: refused, or
  * it has missed already. */
 bool view_work(struct view *v, uint64_t ns);
+/* The same before it appends so many bytes at once to `out`, which may be the reply. */
+bool view_reply_takes(struct view *v, const struct buf *out, size_t size);
 /* The same before so many things are gathered and sorted. */
 static inline bool view_sorts(struct view *v, uint64_t count)
 {

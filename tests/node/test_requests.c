@@ -149,6 +149,20 @@ TEST(replies_that_nobody_reads_are_not_computed)
     cluster_deinit(&c);
 }
 
+TEST(a_script_that_reads_too_much_is_told_so_through_any_node)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init_large(&c, 3, 1, 0);
+    struct client *k = client_open(&c, cluster_other(&c, 0));
+    client_says(k, "SETRANGE a 29999999 v", ":30000000\r\n");
+    client_say(k,
+               "EVAL \"return #redis.call('MGET',unpack(ARGV))\" 1 a a a a a a a a a a a a a a a");
+    assert_true(starts(client_reply(k, &reply), "-ERR the reply is larger"));
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST(a_large_reply_keeps_its_place_among_those_of_its_client)
 {
     struct cluster c;
@@ -733,17 +747,22 @@ static uint64_t resident(void *ctx, uint64_t enough)
     return process_bytes;
 }
 
+static void start_with_budget(struct cluster *c, uint32_t node)
+{
+    cluster_kill(c, node);
+    c->member[node].config.budget_bytes = 1u << 30;
+    c->member[node].config.resident = resident;
+    cluster_start(c, node);
+    cluster_run(c, 2000);
+}
+
 TEST(beyond_its_memory_budget_a_node_refuses_its_clients_and_those_of_others)
 {
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 1, 0);
     uint32_t full = cluster_other(&c, 0);
-    cluster_kill(&c, full);
-    c.member[full].config.budget_bytes = 1u << 30;
-    c.member[full].config.resident = resident;
-    cluster_start(&c, full);
-    cluster_run(&c, 2000);
+    start_with_budget(&c, full);
     struct client *k[] = {client_open(&c, full), client_open(&c, (full + 1) % 3)};
     client_say(k[0], "SYNOD GROUP TRANSFER 0 %u", node_id(c.member[full].node));
     client_expect(k[0], "+OK\r\n");
@@ -754,10 +773,38 @@ TEST(beyond_its_memory_budget_a_node_refuses_its_clients_and_those_of_others)
     for (int i = 0; i < 2; i++) {
         client_say(k[i], "INCR a");
         assert_true(starts(client_reply(k[i], &reply), "-OOM"));
+        client_say(k[i], "IDEMPOTENT token%d INCR a", i);
+        assert_true(starts(client_reply(k[i], &reply), "-OOM"));
     }
+    client_says(k[1], "MULTI\r\nINCR a\r\nEXEC", "+OK\r\n" QUEUED);
+    assert_true(starts(client_reply(k[1], &reply), "-OOM"));
     process_bytes = 0;
     cluster_run(&c, 20);
     client_says(k[1], "INCR a", ":1\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(beyond_the_budget_not_even_refusals_pile_up)
+{
+    enum { COUNT = 20000 };
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 1, 1, 0);
+    start_with_budget(&c, 0);
+    struct client *k = client_open(&c, 0);
+    process_bytes = 1u << 30;
+    cluster_run(&c, 20);
+    client_say(k, "COMMAND DOCS");
+    assert_true(starts(client_reply(k, &reply), "-OOM"));
+    client_deafen(k, true);
+    for (int i = 0; i < COUNT; i++) client_say(k, "GET a");
+    cluster_run(&c, 3000);
+    size_t unread = (size_t)field_of(&c, 0, "refused_memory:") * reply.size;
+    assert_in_range(unread, 1, IO_OUT_HIGH / 2); /* most of it is in the network */
+    client_deafen(k, false);
+    for (int i = 0; i < COUNT; i++) assert_true(starts(client_reply(k, &reply), "-OOM"));
+    process_bytes = 0;
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
@@ -766,11 +813,7 @@ TEST(an_open_transaction_keeps_its_locks_while_the_budget_is_used_up)
 {
     struct cluster c;
     cluster_init(&c, 1, 2, 0);
-    cluster_kill(&c, 0);
-    c.member[0].config.budget_bytes = 1u << 30;
-    c.member[0].config.resident = resident;
-    cluster_start(&c, 0);
-    cluster_run(&c, 2000);
+    start_with_budget(&c, 0);
     struct client *k = client_open(&c, 0);
     client_says(k, "BEGIN TIMEOUT 60000\r\nINCR a", "+OK\r\n:1\r\n");
     process_bytes = 1u << 30;

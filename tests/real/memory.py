@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
 """A node's memory budget: clients that ask for much and read nothing, or send large requests and stop half-way, are refused before the
 node has a fifth more than it may; others are served meanwhile. memory.py SYNOD"""
+import re
+import select
+import signal
 import socket
 import sys
 import time
@@ -84,20 +87,34 @@ def a_node_keeps_its_memory_budget(env):
 
     watched(c.nodes, writers())
     expect(cut_off, "60 clients that sent 20 MiB of a request each: none was cut off")
-    expect(all(said == b"" or b"memory budget" in said for said in cut_off), "they were told", cut_off)
+    expect(all(told == b"" or b"memory budget" in told for told in cut_off), "they were told", cut_off)
     for s in open_ones:
         s.close()
     until(20, "it serves again", lambda: node.do("SET", "k", b"v" * MIB) == b"OK")
     c.expect_equal_digests()
 
 
-def expect_kept(env, prepare, begin=lambda node: None):
-    """120 clients ask for what prepare(node) gives, and read nothing; the node comes to all of them at once, or with begin(node)."""
-    c = env.cluster(nodes=1, groups=4, log_mib=32)
-    node = c.nodes[0]
-    node.extra = ["--memory", str(BUDGET)]
+def peak(node):
+    """MiB"""
+    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
+        return int(status.read().split("VmHWM:")[1].split()[0]) // 1024
+
+
+def said(s):
+    """How its first reply begins that is not a mere OK or QUEUED, if that has come. Nothing is taken."""
+    return re.sub(rb"^(\+\w+\r\n)*", b"", s.recv(64, socket.MSG_PEEK)) if select.select([s], [], [], 0)[0] else b""
+
+
+def expect_kept(env, prepare, begin=lambda node: None, nodes=1):
+    """120 clients ask for what prepare(node) gives, and read nothing; the node comes to all of them at once, or with begin(node).
+    Of several nodes it is one that does not lead `a`."""
+    c = env.cluster(nodes=nodes, groups=4 if nodes == 1 else 1, log_mib=32)
+    for n in c.nodes:
+        n.extra = ["--memory", str(BUDGET)]
     expect(c.up().ask("MSET", "a", b"v" * VALUE, "b", 1) == b"OK")
-    request = encode(prepare(node))
+    node = c.nodes[0] if nodes == 1 else c.others(c.leader_of("a"))[0]
+    asked = prepare(node)
+    request = b"".join(map(encode, asked if isinstance(asked, list) else [asked]))
     open_ones = [asking(node, b"") for _ in range(120)]
     expect(node.do("PING") == b"PONG")
     node.pause()
@@ -106,10 +123,55 @@ def expect_kept(env, prepare, begin=lambda node: None):
     node.resume()
     expect(node.do("PING") == b"PONG")
     begin(node)
-    told = {s.recv(4) for s in open_ones}
-    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
-        most = int(status.read().split("VmHWM:")[1].split()[0]) // 1024
-    expect(b"-OOM" in told and most < BUDGET * 1.2, request[:40], told, most, "MiB")
+    if nodes == 1:  # all are answered; of a leader, replies wait for room instead
+        until(20, "all have their reply", lambda: all(said(s).startswith((b"$", b"*", b"-")) for s in open_ones))
+        expect(any(said(s).startswith(b"-OOM") for s in open_ones), "none was refused;", peak(node), "MiB")
+    else:
+        until(20, "replies have come", lambda: peak(node) > BUDGET / 2)
+    most = [peak(n) for n in c.nodes]
+    print(f"# {most} MiB at most", flush=True)
+    expect(max(most) < BUDGET * 1.2, request[:40], most, "MiB")
+
+
+@scenario(backends=("epoll",))
+def so_does_a_leader_that_gets_them_all_in_one_frame(env):
+    expect_kept(env, lambda node: ("GET", "a"), nodes=3)
+
+
+@scenario(backends=("epoll",))
+def so_do_reads_of_a_value_that_is_on_disk_only(env):
+    def prepare(node):
+        node.signal(signal.SIGTERM)
+        node.ended()
+        node.start().cluster.wait_ready()
+        return "GET", "a"
+    expect_kept(env, prepare)
+
+
+@scenario(backends=("uring",))
+def so_do_scripts_that_meet_a_lock_with_much_of_their_reply_made(env):
+    holder = []
+
+    def prepare(node):
+        holder.append(node.conn())
+        expect(holder[0].pipeline([("BEGIN",), ("SET", "{a}locked", 1)]) == [b"OK", b"OK"])
+        return [("MULTI",), ("GET", "a"), ("EVAL", "return redis.call('INCR', '{a}locked')", 0), ("EXEC",)]
+    expect_kept(env, prepare, lambda node: holder[0].do("ROLLBACK"))
+
+
+@scenario(backends=("epoll",))
+def so_do_scripts_over_groups_whose_replies_come_of_nothing(env):
+    expect_kept(env, lambda node: ("EVAL_RO", f"return string.rep('v', {VALUE})", 2, "c", "d"))
+
+
+@scenario(backends=("uring",))
+def so_do_lists_of_libraries(env):
+    def prepare(node):
+        for i in range(8):
+            code = f"#!lua name=l{i}\nredis.register_function('f{i}', function() end) --" + "v" * 900000
+            expect(node.do("FUNCTION", "LOAD", code) == f"l{i}".encode())
+        return "FUNCTION", "LIST", "WITHCODE"
+    expect_kept(env, prepare)
 
 
 @scenario(backends=("uring",))

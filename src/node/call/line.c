@@ -105,7 +105,6 @@ static struct answer *answer_held(struct client *c, struct hold hold, size_t hel
     bool silent = reply_silent(c);
     if (silent) c->held.size = held_before;
     ASSERT(c->held.size - held_before <= UINT32_MAX);
-    budget_take(c->node, c->held.size - held_before);
     struct answer *a = answer_add(c);
     *a = (struct answer){.hold = hold,
                          .size = (uint32_t)(c->held.size - held_before),

@@ -495,7 +495,6 @@ void request_evaluated(struct request *r)
 {
     struct node *n = r->node;
     if (r->timeline) trace_evaluated(n, r->timeline, r->hold.read_seq ? 0 : r->hold.position);
-    budget_take(n, r->reply.size);
     order_passes(r);
     list_remove(&r->link);
     list_push(&n->remote, &r->link);
@@ -513,12 +512,14 @@ static enum attempt goes_away(struct request *r, struct group *g)
     return ATTEMPT_WAITS;
 }
 
-/* Of what nodes ask each other only a LOCK that is answered by rows: an empty one keeps a
- * transaction alive. */
+/* Of what nodes ask each other only what carries a client's commands, and a LOCK that is answered
+ * by rows: an empty one keeps a transaction alive. */
 static bool heeds_budget(const struct request *r)
 {
-    if (r->command->kind == CMD_IS_LOCK) return r->args.v[5].size || r->args.v[9].size;
-    return !(r->command->flags & (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP));
+    const struct command *cmd = r->command;
+    if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) return true;
+    if (cmd->kind == CMD_IS_LOCK) return r->args.v[5].size || r->args.v[9].size;
+    return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_is_for(cmd);
 }
 
 static enum ran run(struct request *r, struct group *g)
@@ -905,6 +906,7 @@ void request_release_remote(struct node *n)
         enum hold_state state = hold_state(n, &r->hold);
         if (state == HOLD_WAIT) continue;
         remote_ready(r, state);
+        budget_look(n);
     }
 }
 

@@ -34,6 +34,7 @@ void room_settle(struct request *r)
     if (r->allowed) {
         ASSERT(p && p->allowed >= r->allowed);
         p->allowed -= r->allowed;
+        r->node->memory.allowed -= r->allowed;
     }
     r->allowed = r->wanted = 0;
 }
@@ -67,8 +68,8 @@ void rooms_turn(struct node *n)
         list_remove(&r->wants);
         r->allowed = r->wanted;
         n->peers[r->sent_to]->allowed += r->allowed;
+        n->memory.allowed += r->allowed;
         client_reserve(r, r->allowed);
-        budget_take(n, r->allowed);
         tell(r, r->id, r->allowed);
     }
 }

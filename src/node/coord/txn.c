@@ -311,7 +311,7 @@ void transaction_answer(struct transaction *t)
     r->keeper = NULL;
     if (t->view) transaction_look_at(t, t->ask_at);
     buf_clear(&r->reply);
-    buf_append_bytes(&r->reply, buf_bytes(&t->reply));
+    buf_move(&r->reply, &t->reply);
     if (t->trace) {
         txn_trace_answer(t, r);
         return;

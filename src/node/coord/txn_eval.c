@@ -423,6 +423,8 @@ void transaction_evaluate(struct transaction *t)
     if (t->node->wall_ms > t->now_ms) t->now_ms = t->node->wall_ms;
     if (t->view && !t->r->command->fn)
         commit(t);
+    else if (!budget_left(t->node)) /* its reply comes on top of its rows */
+        transaction_refuse_with(t, TEXT_MEMORY);
     else if (t->lengthy)
         transaction_go_away(t);
     else

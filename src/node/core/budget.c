@@ -1,7 +1,8 @@
 /* The node's memory budget: from three quarters of it on clients' commands are refused, and who
  * sends a large one is cut off; the rest is for what has begun by then. What the process has is
- * looked at each LOOK_EVERY, and sooner where much was taken in since. */
+ * looked at each LOOK_EVERY, and sooner where much was allocated since, by whomever. */
 #include "node/core/core.h"
+#include "base/mem.h"
 
 #define LOOK_EVERY (10 * MS)
 #define LOOK_PART  64 /* of the budget, taken since the last look */
@@ -18,19 +19,35 @@ void budget_set(struct node *n, uint64_t bytes)
 
 void budget_take(struct node *n, size_t bytes)
 {
-    n->memory.since += bytes;
+    n->memory.taken -= bytes;
+}
+
+static uint64_t enough(const struct node *n)
+{
+    return n->config.budget_bytes - n->config.budget_bytes / SPARE_PART;
+}
+
+static bool is_kept(const struct node *n)
+{
+    return n->config.budget_bytes && n->config.resident && !MUTANT(MUTANT_BUDGET_IGNORED);
+}
+
+void budget_look(struct node *n)
+{
+    uint64_t taken = mem_taken();
+    bool due =
+        n->now >= n->memory.at || taken - n->memory.taken > n->config.budget_bytes / LOOK_PART;
+    if (!due || !is_kept(n)) return;
+    n->memory.seen = n->config.resident(n->config.ctx, enough(n));
+    n->memory.taken = taken;
+    n->memory.at = n->now + LOOK_EVERY;
 }
 
 bool budget_left(struct node *n)
 {
-    uint64_t budget = n->config.budget_bytes, enough = budget - budget / SPARE_PART;
-    if (!budget || !n->config.resident || MUTANT(MUTANT_BUDGET_IGNORED)) return true;
-    if (n->now >= n->memory.at || n->memory.since > budget / LOOK_PART) {
-        n->memory.seen = n->config.resident(n->config.ctx, enough);
-        n->memory.since = 0;
-        n->memory.at = n->now + LOOK_EVERY;
-    }
-    return n->memory.seen + n->memory.since < enough;
+    if (!is_kept(n)) return true;
+    budget_look(n);
+    return n->memory.seen + (mem_taken() - n->memory.taken) + n->memory.allowed < enough(n);
 }
 
 static struct list *next_waiting(struct node *n, bool asked)

@@ -154,7 +154,8 @@ struct node {
     char **kept;          /* settings without effect (settings.c); NULL: as they were */
     int64_t begin_ms_max; /* BEGIN: the longest TIMEOUT that a client may ask for */
     struct {
-        uint64_t seen, since, at; /* resident bytes, what was taken in since, the next look */
+        uint64_t seen, taken, at; /* resident bytes and mem_taken at the last look; the next one */
+        uint64_t allowed; /* bytes of large replies that leaders were told to send (room.c) */
         struct list waiting[2], locking; /* budget_work: by io_work.asked; those that have locks */
         bool lockers_turn;
         uint32_t running[2];
@@ -183,8 +184,17 @@ struct node {
     "OOM this node has used up its memory budget (node-memory), mostly for replies that clients "  \
     "do not read: nothing was done; send again later"
 void budget_set(struct node *n, uint64_t bytes);
-void budget_take(struct node *n, size_t bytes); /* much was taken in at once */
+/* Allocations count by themselves; this is for what fills many buffers that have the room already.
+ */
+void budget_take(struct node *n, size_t bytes);
 bool budget_left(struct node *n);
+/* Of clients' commands. What an operator needs is served beyond it. */
+static inline bool budget_is_for(const struct command *cmd)
+{
+    return !(cmd->flags & (CMD_LOCAL | CMD_SYSTEM)) || cmd->flags & CMD_BULKY;
+}
+/* For who copies much, and cannot refuse: what was freed goes back to the kernel in time. */
+void budget_look(struct node *n);
 
 /* Work off the reactor that makes a reply of any size. Few run at once, and the budget is asked as
  * each begins: beyond it `run` is left out, and `done` finds `starved`. */

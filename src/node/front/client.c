@@ -27,7 +27,7 @@
 static void request_finish(struct client *c, struct request *r, struct buf *out, bool silent)
 {
     size_t size = r->reply.size, less = c->reply_expected - c->reply_expected / 8;
-    if (!silent) buf_append_bytes(out, buf_bytes(&r->reply));
+    if (!silent) buf_move(out, &r->reply);
     c->reply_expected = size > less ? size : less;
     ASSERT(c->async > 0 && c->async_bytes >= r->counted);
     c->async--;

@@ -3,6 +3,8 @@
 #include "node/front/local.h"
 #include "base/assert.h"
 
+#define UNREAD_MAX (8u << 10) /* bytes of replies for one client, beyond the memory budget */
+
 /* A transaction's command whose keys are led elsewhere, where clients are to be told so. */
 static bool queue_moved(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
@@ -46,7 +48,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
     /* It may have selected before the node had joined, and knew its cluster's level. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
-    if (cmd->flags & (CMD_LOCAL | CMD_SYSTEM) || budget_left(n)) return true;
+    if (!budget_is_for(cmd) || budget_left(n)) return true;
     n->stats.refused_memory++;
     reply_error(out, TEXT_MEMORY);
     return false;
@@ -57,6 +59,20 @@ bool dispatch_pauses(struct node *n, const struct command *cmd, const struct cmd
     if (!(cmd->flags & CMD_WRITE)) return cmd->flags & (CMD_PUBLISH | CMD_PAUSED);
     if (cmd->flags & CMD_SYSTEM) return cmd->flags & CMD_LIBRARY;
     return !(cmd->flags & CMD_SCRIPT) || script_may_write(n, cmd, a);
+}
+
+static bool hold_back(struct client *c)
+{
+    c->stalled = c->held_back = true;
+    c->node->held_back++;
+    return true;
+}
+
+/* Beyond the budget not even refusals may pile up. */
+static bool must_read_first(struct client *c)
+{
+    size_t unread = io_conn_backlog(c->conn) + c->held.size - c->held_at;
+    return unread > UNREAD_MAX && !budget_left(c->node) && hold_back(c);
 }
 
 /* By CLIENT PAUSE or its user's limits; or it may publish, and subscribers are far behind. True:
@@ -72,10 +88,7 @@ static bool is_held_back(struct client *c, const struct command *cmd, const stru
     bool waits = (paused || (flags & CMD_PUBLISH && post_lags(n))) &&
                  (exec || multi_count(c) < 0); /* else it is only queued */
     if (c->user->bytes_max) waits |= client_in_flight(c) > auth_share(c);
-    if (!waits && (!c->user->ops_max || auth_has_turn(c))) return false;
-    c->stalled = c->held_back = true;
-    n->held_back++;
-    return true;
+    return (waits || (c->user->ops_max && !auth_has_turn(c))) && hold_back(c);
 }
 
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -123,6 +136,7 @@ bool dispatch_command(struct client *c)
     bool exec = inner && inner->kind == CMD_IS_EXEC;
     enum script_resolved how = SCRIPT_ANSWERED;
 
+    if (must_read_first(c)) return false;
     c->last_command = NULL;
     if (!(exec && multi_ends_badly(c, &rest, &out)) && is_admitted(c, cmd, &a, &out))
         how = is_held_back(c, inner, &rest) ? SCRIPT_STALL : script_resolve(c, inner, &rest);

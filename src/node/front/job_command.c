@@ -230,7 +230,6 @@ static void result_put(void *ctx)
     buf_deinit(&c->r->reply);
     c->r->reply = c->result;
     c->result = (struct buf){0};
-    budget_take(c->node, c->r->reply.size);
     finish(c);
 }
 

@@ -394,7 +394,6 @@ static void scan_done(void *ctx)
             SNAPSHOT_VALUE_MAX >> 21);
     else
         reply_error(&out, "IOERR the storage engine failed to read; ask another replica");
-    budget_take(s->node, s->r->reply.size);
     finish(s->r);
     scan_free(s);
 }

@@ -78,7 +78,11 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 size_t seat_reply_wants(struct view *v, size_t before)
 {
     size_t size = v->reply->size - before + v->notices.size;
-    if (v->refused == VIEW_REPLY_TOO_LARGE) return size * ROOM_STEP; /* not read to its end */
+    if (v->refused == VIEW_REPLY_TOO_LARGE) { /* not read to its end */
+        size = size * ROOM_STEP + v->reply_lacks;
+        return before + size > v->reply_max ? size
+                                            : REPLY_MAX; /* else it was one within a script */
+    }
     if (before + size > v->reply_max && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
     return size;
 }
@@ -222,7 +226,7 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     if (result == SHARD_DONE && txn_is(cmd)) txn_ran(g, cmd, a);
     if (result == SHARD_DONE && job_begins(cmd, a)) n->seat->job_written(n);
     if (result != SHARD_DONE) { /* nothing happened */
-        out->size = before;
+        buf_take_back(out, before);
         buf_clear(&n->view.notices);
     }
     if (result == SHARD_MISS) {
@@ -257,7 +261,7 @@ bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd
     size_t before = out->size;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
     if (result == SHARD_DONE && !n->view.notices.size) return true;
-    out->size = before;
+    buf_take_back(out, before);
     return false;
 }
 

@@ -128,7 +128,6 @@ static void piece_came(void *ctx, struct outcome got)
     if (got.type == OUTCOME_STRING && !budget_left(g->node)) return gather_end(g, TEXT_MEMORY);
     if (got.type == OUTCOME_STRING) {
         buf_append_bytes(&g->pairs, got.bytes);
-        budget_take(g->node, got.bytes.size);
         g->piece++;
     } else if (got.type == OUTCOME_NIL) {
         g->at++;
