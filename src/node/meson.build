@@ -1,7 +1,7 @@
 # Rooms, each using only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
 node_rooms = {
   'wire': ['bulk', 'identity', 'proof', 'value', 'wire'],
-  'core': ['budget', 'clock', 'core', 'peer'],
+  'core': ['budget', 'clock', 'core', 'peer', 'slice'],
   'seat': ['agree', 'cut_leader', 'era', 'expire', 'group', 'keep', 'keys', 'life', 'members', 'pin', 'rebuild',
     'run', 'sample', 'trace', 'txn_leader', 'txn_replica'],
   'hall': ['check', 'flush', 'hall', 'scrub'],

@@ -339,3 +339,33 @@ TEST(who_hangs_up_beside_a_long_evaluation_leaves_no_key_locked)
 }
 
 TEST_MAIN
+
+/* ---- many that are short one by one (node/core/slice.c) ---- */
+
+static void say_heavy(struct client *k, int count)
+{
+    for (int i = 0; i < count; i++) client_say(k, "LCS a a LEN");
+}
+
+TEST(a_pipeline_of_heavy_commands_gives_way_to_who_came_behind_it)
+{
+    enum { COUNT = 120, SIZE = 400 };
+    struct cluster c;
+    cluster_init(&c, 3, 1, 0);
+    for (uint32_t node = 0; node < c.nodes; node++) {
+        struct client *first = client_open(&c, node), *second = client_open(&c, node);
+        client_says(first, "SETRANGE a 399 v", ":400\r\n");
+        client_says(second, "SET order 0", OK);
+        say_heavy(first, COUNT);
+        client_say(first, "INCR order");
+        say_heavy(second, COUNT / 4);
+        for (int i = 0; i < 200; i++) client_say(second, "STRLEN a");
+        client_say(second, "INCR order");
+        for (int i = 0; i < COUNT / 4 + 200; i++) assert_int_equal(number_of(second, NULL), SIZE);
+        client_expect(second, ":1\r\n");
+        for (int i = 0; i < COUNT; i++) assert_int_equal(number_of(first, NULL), SIZE);
+        client_expect(first, ":2\r\n");
+    }
+    assert_int_equal(went_away(&c), 0);
+    cluster_deinit(&c);
+}

@@ -129,6 +129,30 @@ def replies_that_nobody_reads_stay_bounded_when_their_leader_goes(env):
     leader.resume()
 
 
+@scenario(backends=("epoll",))
+def commands_that_are_short_one_by_one_do_not_add_up_to_one_turn(env):
+    """Else the leader is voted out before it answers, and the next one is sent all of them again."""
+    c = env.cluster(groups=1, log_mib=32).up()
+    expect(c.ask("SET", "a", b"v" * (8 * MIB)) == b"OK")
+    leader = c.leader_of("a")
+    script = "local sum = 0 for i = 1, 600000 do sum = sum + i end return 1"
+    for node, command in ((c.others(leader)[0], ("DUMP", "a")), (c.others(leader)[0], ("EVAL_RO", script, 1, "a")),
+                          (leader, ("EVAL_RO", script, 1, "a")), (leader, ("EVAL_RO", script, 0))):
+        conns = [node.conn() for _ in range(120)]
+        expect(all(k.do("PING") == b"PONG" for k in conns) and all(n.do("CONFIG", "RESETSTAT") == b"OK" for n in c.nodes))
+        node.pause()
+        for k in conns:
+            k.send(*command)
+        node.resume()
+        errors = [reply for reply in (k.reply() for k in conns) if isinstance(reply, Err)]
+        expect(not errors, command, errors[:1])
+        longest = [int(n.do("INFO", "turns").split(b"turn_longest_cpu_us:")[1].split()[0]) // 1000 for n in c.nodes]
+        print(f"# {command[0]}: turns of {longest} ms at most", flush=True)
+        expect(max(longest) < 150, command, "took turns of", longest, "ms")
+        for k in conns:
+            k.close()
+
+
 def other_is_fine(node):
     return node.do("PING") == b"PONG" and node.do("SET", "fine", "1") == b"OK"
 

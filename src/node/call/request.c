@@ -143,6 +143,7 @@ void request_notices(struct request *r, struct bytes notices)
 static void publish(struct request *r)
 {
     if (r->state == REQUEST_DONE) buf_append_bytes(&r->node->notices, buf_bytes(&r->notices));
+    slice_spend(r->node, 0, r->notices.size);
     buf_deinit(&r->notices);
 }
 
@@ -512,9 +513,16 @@ static enum attempt goes_away(struct request *r, struct group *g)
     return ATTEMPT_WAITS;
 }
 
-/* Of what nodes ask each other only what carries a client's commands, and a LOCK that is answered
- * by rows: an empty one keeps a transaction alive. */
-static bool heeds_budget(const struct request *r)
+static enum attempt gives_way(struct request *r, struct group *g)
+{
+    (void)waits_for(r, g, CAUSE_ANY);
+    group_signal(g, CAUSE_ANY);
+    return ATTEMPT_WAITS;
+}
+
+/* These heed the budget and the slice. Of what nodes ask each other only what carries a client's
+ * commands, and a LOCK that is answered by rows: an empty one keeps a transaction alive. */
+static bool is_for_client(const struct request *r)
 {
     const struct command *cmd = r->command;
     if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) return true;
@@ -578,11 +586,12 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         request_error(r, TEXT_FULL);
         return ATTEMPT_OVER;
     }
-    if (heeds_budget(r) && !budget_left(n)) {
+    if (is_for_client(r) && !budget_left(n)) {
         n->stats.refused_memory++;
         request_error(r, TEXT_MEMORY);
         return ATTEMPT_OVER;
     }
+    if (slice_is_over(n) && is_for_client(r)) return gives_way(r, g);
     if (!group_has_slots_of(g, r)) {
         if (!r->origin)
             return waits_for(r, g, CAUSE_LEADER); /* for the map to say where it is now */
@@ -905,7 +914,13 @@ void request_release_remote(struct node *n)
         struct request *r = LIST_OF(l, struct request, link);
         enum hold_state state = hold_state(n, &r->hold);
         if (state == HOLD_WAIT) continue;
+        if (slice_is_over(n)) {
+            n->advanced = true;
+            return;
+        }
+        size_t size = r->reply.size;
         remote_ready(r, state);
+        slice_spend(n, 0, size);
         budget_look(n);
     }
 }

@@ -164,7 +164,8 @@ void order_waits(struct request *r)
     map_put(&r->node->first_of, key_of(r), r);
 }
 
-/* The next one takes its place in the group's waiting list, with all that are behind. */
+/* The next one takes its place in the group's waiting list, with all that are behind; the last
+ * place, if their asker has used up the slice. */
 void order_passes(struct request *r)
 {
     struct node *n = r->node;
@@ -178,6 +179,7 @@ void order_passes(struct request *r)
     next->follows = false;
     next->cause = n->group[r->group]->awaited = CAUSE_ANY;
     order_waits(next);
-    list_push_front(list_empty(&r->link) ? n->group[r->group]->waiting.prev : &r->link, link);
+    bool last = list_empty(&r->link) || slice_is_over(n);
+    list_push_front(last ? n->group[r->group]->waiting.prev : &r->link, link);
     group_signal(n->group[r->group], CAUSE_ANY);
 }

@@ -117,6 +117,7 @@ void transaction_run(struct transaction *t, struct view *v);
 void transaction_ran_away(struct transaction *t, struct view *v);
 
 /* txn_away.c: has them done. */
+void transaction_give_way(struct transaction *t); /* it is evaluated in a later slice */
 void transaction_go_away(struct transaction *t);
 void transaction_away_free(struct transaction *t); /* the node ends */
 

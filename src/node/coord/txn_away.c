@@ -1,6 +1,6 @@
 /* An evaluation that takes long is done on another thread. Its rows are the transaction's own, and
  * its keys are locked; meanwhile the transaction stands still: if it is to be given up, that is
- * done afterwards. */
+ * done afterwards. So it does while it waits for the next turn's slice. */
 #include "base/mem.h"
 #include "node/coord/txn.h"
 
@@ -32,6 +32,7 @@ static void run(void *ctx)
 
 static void away_end(struct txn_away *a)
 {
+    list_remove(&a->job.link);
     view_deinit(&a->own);
     users_release(a->users);
     mem_free(a);
@@ -65,6 +66,26 @@ void transaction_go_away(struct transaction *t)
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .asked = true};
     t->node->stats.away++;
     budget_work(t->node, &a->job);
+}
+
+void transaction_give_way(struct transaction *t)
+{
+    t->away = mem_zalloc(sizeof *t->away);
+    t->away->t = t;
+    list_push(&t->node->txns_due, &t->away->job.link);
+}
+
+void txns_turn(struct node *n)
+{
+    if (list_empty(&n->txns_due)) return;
+    slice_begin(n, 1);
+    while (!list_empty(&n->txns_due) && !slice_is_over(n) && !n->dead) {
+        struct transaction *t = LIST_OF(n->txns_due.next, struct txn_away, job.link)->t;
+        away_end(t->away);
+        t->away = NULL;
+        t->given_up ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
+        transaction_end_if_over(t);
+    }
 }
 
 void transaction_away_free(struct transaction *t)

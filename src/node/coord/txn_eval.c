@@ -373,6 +373,8 @@ static void evaluate(struct transaction *t, bool bounded)
     if (bounded) v->work_max = seat_work_max(n, t->r->command, &t->r->args);
     transaction_run(t, v);
     t->spent += io_now(n->io) - before;
+    slice_spend(n, v->work, t->reply.size);
+    slice_measure(n);
     if (t->wants) {
         ASSERT(v->missed);         /* INV-SCRIPT-4 */
         v->refused = VIEW_ALLOWED; /* what is in the plan must be locked, whatever comes of it */
@@ -427,6 +429,8 @@ void transaction_evaluate(struct transaction *t)
         transaction_refuse_with(t, TEXT_MEMORY);
     else if (t->lengthy)
         transaction_go_away(t);
+    else if (slice_is_over(t->node))
+        transaction_give_way(t);
     else
         evaluate(t, true);
 }

@@ -85,7 +85,11 @@ struct node {
     struct map clients_by_id;
     uint32_t client_count;
     uint32_t turn_commands; /* of clients, in this turn */
-    uint64_t clients_at;    /* when to look at them again (clients_look) */
+    struct {
+        int64_t left;    /* ns, */
+        uint64_t at;     /* ... at this time */
+    } slice;             /* slice.c */
+    uint64_t clients_at; /* when to look at them again (clients_look) */
     uint64_t client_id, request_id;
     struct map requests_by_id; /* forwarded ones: id -> request */
     struct list wants;         /* ... that wait for room for their replies (room.c) */
@@ -165,13 +169,14 @@ struct node {
     const struct local_row **locals; /* [command_index]: who answers it, if this node does */
     struct scrub *scrub;
     struct forgets *forgets; /* that are over everywhere (txn_forget.c) */
-    struct list txns;    /* transactions over groups that clients of this node wait for (txn.c) */
-    struct list cuts;    /* that are being made here (cut.c) */
-    struct list opens;   /* of snapshots: streams that wait until they may be read (pin.c) */
-    struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
-    struct list decrees; /* changes of the map that clients wait for (decree.c) */
-    struct list undumps; /* payloads of RESTORE that are being read (restore.c) */
-    struct tasks *tasks; /* attempts of jobs' tasks here (job_task.c) */
+    struct list txns;     /* transactions over groups that clients of this node wait for (txn.c) */
+    struct list txns_due; /* ... those that wait for a slice (txn_away.c) */
+    struct list cuts;     /* that are being made here (cut.c) */
+    struct list opens;    /* of snapshots: streams that wait until they may be read (pin.c) */
+    struct list scans;    /* SNAPSHOT SCAN under way (snapshot.c) */
+    struct list decrees;  /* changes of the map that clients wait for (decree.c) */
+    struct list undumps;  /* payloads of RESTORE that are being read (restore.c) */
+    struct tasks *tasks;  /* attempts of jobs' tasks here (job_task.c) */
     uint32_t pins;
     struct jobs *jobs; /* that are owned here, and what is asked about jobs (job_internal.h) */
     uint64_t txn_seq;
@@ -208,6 +213,20 @@ struct budget_work {
     struct io_work outer;
 };
 void budget_work(struct node *n, struct budget_work *w);
+
+/* ---- slice.c ---- */
+void slice_begin(struct node *n, uint32_t shares); /* one of so many equal parts of a slice */
+/* Just now the reactor has computed for about so long, and copied so much. */
+void slice_spend(struct node *n, uint64_t ns, size_t bytes);
+void slice_measure(struct node *n); /* ... or has done what nobody can estimate: a script */
+static inline bool slice_is_over(const struct node *n)
+{
+    return n->slice.left <= 0;
+}
+static inline uint64_t slice_light(const struct node *n) /* ns that are not counted */
+{
+    return n->config.read_ns / 512;
+}
 
 /* ---- time ---- */
 /* The first tick from `at` on: what is due at nearly one time wakes the node once. */

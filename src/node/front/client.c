@@ -86,8 +86,10 @@ void client_release(struct client *c)
 {
     bool had_enough = client_has_enough(c), sent = false;
     client_rescue(c);
+    size_t before = c->conn->out.size;
     while (c->answer_count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && answer_send(c))
         sent = true;
+    slice_spend(c->node, 0, c->conn->out.size - before);
     if (sent && had_enough && c->barrier) request_nudge(c->barrier); /* it may have its turn */
     buf_drop_taken(&c->held, &c->held_at);
     buf_drop_taken(&c->said, &c->said_at);
@@ -238,8 +240,10 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     if (!c) return in.size; /* rejected, on its way out */
     client_rescue(c);
     c->active_at = n->now;
+    int64_t leaves = n->slice.left / (slice_is_over(n) ? 1 : 2); /* to other clients */
     while (done < in.size && !client_must_pause(c) && !n->dead) {
-        if (n->turn_commands >= TURN_COMMANDS && commands >= TURN_COMMANDS_EACH) {
+        if ((n->turn_commands >= TURN_COMMANDS && commands >= TURN_COMMANDS_EACH) ||
+            n->slice.left < leaves) {
             give_way(c);
             break;
         }

@@ -103,6 +103,7 @@ void local_command(struct client *c, const struct command *cmd, const struct cmd
 static void carry_out(struct client *c, const struct command *cmd, const struct cmd_args *a,
                       bool queues, struct reply *out)
 {
+    struct node *n = c->node;
     c->last_command = cmd;
     if (c->tracker && !queues) {
         struct cmd_args rest;
@@ -112,8 +113,9 @@ static void carry_out(struct client *c, const struct command *cmd, const struct 
     if (queues) {
         if (!queue_moved(c, cmd, a)) multi_queue(c, cmd, a, out);
     } else if (cmd->flags & CMD_LOCAL) {
-        io_doing(c->node->io, cmd->name, UINT32_MAX);
+        io_doing(n->io, cmd->name, UINT32_MAX);
         local_command(c, cmd, a, out);
+        if (!(cmd->flags & CMD_FAST)) slice_measure(n);
     } else if (c->session) {
         session_command(c, cmd, a, out);
     } else if (cmd->flags & CMD_PUBLISH) {

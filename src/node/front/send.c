@@ -128,8 +128,10 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     struct hold hold;
     uint64_t ms;
 
-    bool served = group_begins(g) && group_has_slot(g, slot) &&
-                  (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
+    struct run_options options = options_of(c);
+    options.brief = slice_is_over(n); /* what is light passes even then */
+    bool served = group_begins(g) && (!options.brief || cmd->flags & (CMD_FAST | CMD_STORES)) &&
+                  group_has_slot(g, slot) && (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
                   txn_may_run(g, cmd, a, n->now);
     bool overtakes = c->async && c->async_epoch != n->leader_epoch;
     bool waits = await_time(cmd, a, &ms); /* perhaps: then nothing behind it is done before */
@@ -157,7 +159,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         return;
     }
     if (cmd->flags & CMD_WRITE) client_wrote(c, g->id);
-    switch (seat_run(g, cmd, a, options_of(c), &c->held, &hold)) {
+    switch (seat_run(g, cmd, a, options, &c->held, &hold)) {
     case RAN_DONE:
         if (n->view.notices.size)
             answer_with_notices(make_request(c, cmd, a, g, slot), hold, before);
@@ -172,7 +174,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     case RAN_LARGE: break; /* it has all the room there is; and only nodes ask for a word */
     case RAN_LONG:
         (void)dispatch_later(c, cmd, a, g, slot, false);
-        c->barrier->lengthy = true;
+        c->barrier->lengthy = !options.brief;
         break;
     case RAN_FOREIGN: script_note_abroad(n, cmd, a, true); txn_begin(c, cmd, a, false);
     }

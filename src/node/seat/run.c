@@ -113,6 +113,7 @@ static void run_command(void *ctx, struct view *v)
     v->touch_ctx = r;
     if (!r->o->made && !r->o->ahead)
         v->work_max = r->o->lengthy ? 0 : seat_work_max(r->group->node, r->command, r->args);
+    if (r->o->brief) v->work_max = slice_light(r->group->node);
     if (r->leads) {
         v->watch = &r->group->watch;
         v->locks = &r->group->locks;
@@ -196,6 +197,13 @@ void seat_count(struct node *n, const struct command *cmd, const struct view *v)
     n->stats.keys_absent += v->absent;
 }
 
+void seat_spend(struct node *n, const struct command *cmd, const struct view *v)
+{
+    slice_spend(n, v->work, v->effects.size + v->notices.size);
+    if (cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE)
+        slice_measure(n);
+}
+
 enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                   struct run_options o, struct buf *out, struct hold *hold)
 {
@@ -214,6 +222,7 @@ enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_a
     if (cut_is(cmd)) cut_before(g);
     enum shard_result result =
         shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &saw);
+    seat_spend(n, cmd, &n->view);
     if (result == SHARD_DONE && view_wrote(&n->view)) {
         seat_wrote(g, cmd, a);
         note_written(g, buf_bytes(&run.written));
@@ -260,6 +269,7 @@ bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd
     struct shard_task task = {.run = run_command, .ctx = &run, .db = o.db};
     size_t before = out->size;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
+    seat_spend(n, cmd, &n->view);
     if (result == SHARD_DONE && !n->view.notices.size) return true;
     buf_take_back(out, before);
     return false;

@@ -196,6 +196,7 @@ struct run_options {
     uint32_t ticket;                /* of who asks (redis/users.h) */
     uint64_t writer;                /* seat_writer; 0: no client */
     bool lengthy;                   /* it is known to take long: RAN_LONG as soon as may be */
+    bool brief;                     /* RAN_LONG unless it is light (slice_light) */
     const struct made *made;        /* it is not evaluated, for it was; or NULL */
     struct content_ahead *ahead;    /* what is written of it already, or NULL; */
     const struct made_ahead *taken; /* ... of its effects */
@@ -210,6 +211,8 @@ bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd
 void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_max);
 void seat_reply_failed(struct reply *out); /* the engine did */
 bool seat_refuses_full(const struct node *n, const struct command *cmd, const struct cmd_args *a);
+/* Of the turn's slice, what an evaluation on the reactor has taken. */
+void seat_spend(struct node *n, const struct command *cmd, const struct view *v);
 /* For INFO: a command was evaluated over this view. */
 void seat_count(struct node *n, const struct command *cmd, const struct view *v);
 /* The command of this view has ended. How many bytes its reply takes, or may take; it is refused if

@@ -1,0 +1,30 @@
+/* Time slices: many commands that are short one by one must not add up to a long turn. Each part of
+ * a turn that works for clients has a slice, and leaves what is not done when that is over for the
+ * next turn. What is light is not counted, and costs no look at the clock. */
+#include "node/core/core.h"
+
+#define BYTES_OF_NS 8 /* that are copied */
+
+void slice_begin(struct node *n, uint32_t shares)
+{
+    n->slice.left = (int64_t)(n->config.write_ns / 2 / shares + 1);
+    n->slice.at = io_now(n->io);
+}
+
+static void spend(struct node *n, uint64_t guess)
+{
+    uint64_t now = io_now(n->io), took = now - (n->slice.at > n->now ? n->slice.at : n->now);
+    n->slice.left -= (int64_t)(guess > took ? guess : took); /* a simulated clock stands still */
+    n->slice.at = now;
+}
+
+void slice_spend(struct node *n, uint64_t ns, size_t bytes)
+{
+    uint64_t most = n->config.read_ns, guess = (ns < most ? ns : most) + bytes / BYTES_OF_NS;
+    if (guess > slice_light(n)) spend(n, guess);
+}
+
+void slice_measure(struct node *n)
+{
+    spend(n, 0);
+}
