@@ -190,7 +190,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     list_init(&n->scrapers);
     list_init(&n->traces);
     list_init(&n->txns);
-    list_init(&n->txns_due);
+    list_init(&n->slice.waiting);
     list_init(&n->cuts);
     jobs_init(n);
     list_init(&n->opens);
@@ -222,7 +222,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
 
     n->cache = space_cache_new(n->config.cache_bytes);
     budget_set(n, n->config.budget_bytes);
-    slice_begin(n, 1);
+    slice_begin(n);
     if (!auth_init(n, error, error_size)) goto fail;
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;

@@ -106,9 +106,9 @@ static void release(struct node *n)
     struct list *next;
     n->advanced = false;
     io_doing(n->io, "giving replies", UINT32_MAX);
-    slice_begin(n, 2);
+    slice_begin(n);
     request_release_remote(n);
-    slice_begin(n, 2);
+    slice_begin(n);
     for (struct list *l = n->waiting.next; l != &n->waiting; l = next) {
         next = l->next;
         if (slice_is_over(n)) { /* the list begins with this one next time */
@@ -128,17 +128,13 @@ static void groups_turn(struct node *n)
     for (struct list *l; !log_gathers(n->log, n->now) && (l = list_pop(&n->gathering));)
         group_enlist(LIST_OF(l, struct group, gathering));
     struct group *g = n->awake, *next;
-    uint32_t signalled = 0;
     n->awake = NULL;
-    for (next = g; next; next = next->awake_next) signalled += next->signalled != 0;
+    slice_begin(n);
     for (; g && !n->dead; g = next) {
         next = g->awake_next;
         g->awake = false;
         io_doing(n->io, "proposing", g->id);
-        if (g->signalled) {
-            slice_begin(n, signalled ? signalled : 1);
-            request_retry_group(g);
-        }
+        if (g->signalled) request_retry_group(g);
         group_turn(g);
     }
 }
@@ -164,7 +160,7 @@ uint64_t node_turn(void *ctx, uint64_t now)
     peers_turn(n);
     alarms_ring(&n->alarms, now, RINGS_MAX);
     decrees_turn(n);
-    txns_turn(n);
+    slice_turn(n);
     bool more = jobs_turn(n);
     groups_turn(n);
     if (n->dead) return UINT64_MAX;
@@ -177,14 +173,14 @@ uint64_t node_turn(void *ctx, uint64_t now)
     scratch_trim(n);
     trace_use(NULL);
 
-    slice_begin(n, 1); /* for what arrives */
+    slice_begin(n); /* for what arrives */
     n->turned_at = now;
     n->stirred = false;
     if (!n->state_at) node_look_at(n, 0);
     uint64_t deadline = alarms_next(&n->alarms), log_at = log_deadline(n->log);
     if (log_at < deadline) deadline = log_at;
     if (n->node_max > 1 && n->heartbeat_at < deadline) deadline = n->heartbeat_at;
-    return n->advanced || n->awake || more || !list_empty(&n->txns_due) ? now : deadline;
+    return n->advanced || n->awake || more || !list_empty(&n->slice.waiting) ? now : deadline;
 }
 
 void node_check(struct node *n)

@@ -50,6 +50,7 @@ enum cmd_flag {
     CMD_LISTENING = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
     CMD_PAUSED = 1 << 28,    /* only reads, but writes in Redis: CLIENT PAUSE WRITE holds it back */
     CMD_BULKY = 1 << 29,     /* local or system, and its reply is large: the memory budget holds */
+    CMD_FENCE = 1 << 30, /* a local one that begins once all before it of its client is answered */
 };
 
 /* The few that a node does something about, beside running them. */

@@ -27,6 +27,12 @@ uint64_t asks_rows(const struct node *n, uint32_t group)
     return r == ENGINE_FOUND ? keys : UINT64_MAX;
 }
 
+void asks_hand_over(struct node *n, uint32_t group, uint16_t to)
+{
+    node_begin(n);
+    group_hand_over(n->group[group], group_replica_on(n->group[group], to));
+}
+
 void asks_own_no_jobs(struct node *n)
 {
     n->jobs->looking = true;

@@ -18,6 +18,8 @@ uint64_t asks_rows(const struct node *n, uint32_t group);
 /* Of a transaction that this node might coordinate. */
 struct txn_id asks_txn_id(const struct node *n, uint64_t seq);
 
+/* The leadership goes to that node now, however young it is. */
+void asks_hand_over(struct node *n, uint32_t group, uint16_t to);
 /* In this life: the test plays the owner. */
 void asks_own_no_jobs(struct node *n);
 uint64_t asks_next_look(const struct node *n, uint32_t group);

@@ -369,3 +369,26 @@ TEST(a_pipeline_of_heavy_commands_gives_way_to_who_came_behind_it)
     assert_int_equal(went_away(&c), 0);
     cluster_deinit(&c);
 }
+
+TEST(scripts_that_wait_for_a_lock_do_not_keep_its_holder_from_going_on)
+{
+    enum { WAITERS = 40 };
+    struct cluster c;
+    struct client *k[WAITERS];
+    cluster_init(&c, 1, 1, 0);
+    struct client *holder = client_open(&c, 0);
+    client_says(holder, "SETRANGE a 399 v\r\nBEGIN\r\nSET locked 0", ":400\r\n" OK OK);
+    for (int i = 0; i < WAITERS; i++) {
+        k[i] = client_open(&c, 0);
+        client_say(
+            k[i],
+            "EVAL \"redis.call('LCS','a','a','LEN') return redis.call('INCR','locked')\" 1 a");
+    }
+    cluster_run(&c, 100);
+    client_say(holder, "GET other\r\nCOMMIT");
+    cluster_run(&c, 100);
+    assert_int_equal(holder->got.size, strlen("$-1\r\n" OK));
+    client_expect(holder, "$-1\r\n" OK);
+    for (int i = 0; i < WAITERS; i++) assert_in_range(number_of(k[i], NULL), 1, WAITERS);
+    cluster_deinit(&c);
+}

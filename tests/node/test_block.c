@@ -282,6 +282,35 @@ TEST(time_is_over_when_it_was_said_and_answered_as_redis_does)
 }
 
 /* Who had to wait is asked for first the next time: errors are told at once all the same. */
+TEST(nothing_overtakes_a_write_of_its_connection_that_waits_at_the_leader)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 4, 0); /* a is of group 3 */
+    struct client *k = client_open(&c, cluster_other(&c, 3)), *holder = client_open(&c, 0);
+    client_says(k, "RPUSH b other", ":1\r\n");
+    const char *lines[] = {"RPUSH a mine\r\nBLPOP a b 1",
+                           "XADD a 1-1 f v\r\nXREAD BLOCK 100 STREAMS a $",
+                           "SET a before\r\nSNAPSHOT CREATE"};
+    for (int i = 0; i < 3; i++) {
+        client_says(k, "BLPOP none 0.05", "*-1\r\n"); /* it idles */
+        client_says(holder, "BEGIN\r\nDEL a", i == 2 ? "+OK\r\n:1\r\n" : "+OK\r\n:0\r\n");
+        client_say(k, "%s", lines[i]);
+        cluster_run(&c, 50);
+        client_says(holder, "COMMIT", "+OK\r\n");
+        if (i == 0) client_expect(k, ":1\r\n"), expect_popped(k, "a", "mine");
+        if (i == 1) client_expect(k, "$3\r\n1-1\r\n*-1\r\n");
+    }
+    client_expect(k, "+OK\r\n");
+    struct bytes id = client_reply(k, &reply);
+    id.data = (const uint8_t *)memchr(id.data, '\n', id.size) + 1;
+    client_say(k, "SNAPSHOT SCAN %.16s 12288-16383 0 WITHVALUES", (const char *)id.data);
+    struct bytes page = client_reply(k, &reply);
+    assert_non_null(memmem(page.data, page.size, "before", 6));
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST(who_waits_again_and_again_is_told_its_errors_at_once)
 {
     struct cluster c;

@@ -429,18 +429,35 @@ TEST(what_is_sent_again_does_not_wait_for_what_waits_for_room_behind_it)
     cluster_deinit(&c);
 }
 
-/* A new leader refuses the first command of some client, for it does not serve yet, and keeps the
- * second one until there is room for the reply. */
-TEST(what_comes_too_late_to_be_sent_again_is_told_so_at_once)
+enum { PAIRS = 150 };
+
+/* Each client asks twice, 30 ms apart, 5 ms behind the one before it; the second reply needs room.
+ * Returns how many are told to ask again. */
+static int late_of_pairs(struct cluster *c, struct client **a)
 {
-    enum { CLIENTS = 150 };
-    struct cluster c;
     struct buf reply = {0};
-    struct client *a[CLIENTS];
     int late = 0;
+    for (int i = 0; i < PAIRS + 6; i++) {
+        if (i < PAIRS) client_say(a[i], "GET k");
+        if (i >= 6) client_say(a[i - 6], "GET k");
+        cluster_run(c, 5);
+    }
+    for (int i = 0; i < 2 * PAIRS; i++) {
+        struct bytes r = client_reply(a[i / 2], &reply);
+        late += starts(r, "-TRYAGAIN");
+        assert_true(starts(r, "$1500") || starts(r, "-TRYAGAIN"));
+    }
+    buf_deinit(&reply);
+    return late;
+}
+
+TEST(a_new_leader_keeps_what_comes_before_it_serves)
+{
+    struct cluster c;
+    struct client *a[PAIRS];
     cluster_init(&c, 3, 1, 0);
     uint32_t leader = cluster_leader(&c, 0), one = (leader + 1) % 3, other = (leader + 2) % 3;
-    for (int i = 0; i < CLIENTS; i++) a[i] = client_open(&c, i % 2 ? one : other);
+    for (int i = 0; i < PAIRS; i++) a[i] = client_open(&c, i % 2 ? one : other);
     client_say(a[0], "SET k %01500d", 0);
     client_expect(a[0], "+OK\r\n");
     world_link(c.w, one, other)->latency_ns = 20 * MILLISECOND;
@@ -448,18 +465,32 @@ TEST(what_comes_too_late_to_be_sent_again_is_told_so_at_once)
     world_disk(c.w, one)->write_ns = world_disk(c.w, other)->write_ns = 30 * MILLISECOND;
     cluster_kill(&c, leader);
     cluster_run(&c, 300);
-    for (int i = 0; i < CLIENTS + 6; i++) {
-        if (i < CLIENTS) client_say(a[i], "GET k");
-        if (i >= 6) client_say(a[i - 6], "GET k");
-        cluster_run(&c, 5);
+    assert_int_equal(late_of_pairs(&c, a), 0);
+    cluster_deinit(&c);
+}
+
+/* The leadership goes and comes back before the clients' node hears of either: the first command
+ * of some client is refused, and the second one kept until there is room for the reply. */
+TEST(what_comes_too_late_to_be_sent_again_is_told_so_at_once)
+{
+    struct cluster c;
+    struct client *a[PAIRS];
+    cluster_init(&c, 3, 1, 0);
+    uint32_t leader = cluster_leader(&c, 0), heir = (leader + 1) % 3, far = (leader + 2) % 3;
+    for (int i = 0; i < PAIRS; i++) a[i] = client_open(&c, far);
+    struct client *k = client_open(&c, leader);
+    client_say(k, "SET k %01500d", 0);
+    client_expect(k, "+OK\r\n");
+    for (uint64_t ms = 50; ms <= 400; ms += 50) { /* slowly, so that it misses no heartbeat */
+        world_link(c.w, leader, far)->latency_ns = ms * MILLISECOND;
+        world_link(c.w, heir, far)->latency_ns = ms * MILLISECOND;
+        cluster_run(&c, 500);
     }
-    for (int i = 0; i < 2 * CLIENTS; i++) {
-        struct bytes r = client_reply(a[i / 2], &reply);
-        late += starts(r, "-TRYAGAIN");
-        assert_true(starts(r, "$1500") || starts(r, "-TRYAGAIN"));
-    }
-    assert_true(late > 0);
-    buf_deinit(&reply);
+    asks_hand_over(c.member[leader].node, 0, node_id(c.member[heir].node));
+    for (int i = 0; i < 200 && cluster_leader(&c, 0) != heir; i++) cluster_run(&c, 1);
+    world_disk(c.w, leader)->write_ns = 30 * MILLISECOND;
+    asks_hand_over(c.member[heir].node, 0, node_id(c.member[leader].node));
+    assert_true(late_of_pairs(&c, a) > 0);
     cluster_deinit(&c);
 }
 

@@ -16,8 +16,8 @@ MIB = 1 << 20
 
 # ---- workers ----
 
-def worker_killed(c, jobs, state):
-    until(30, "leaderships are at rest", c.leads_evenly)  # an owner that gives way says no more of its attempts
+def worker_killed(c, jobs, state, tries=3):
+    until(30, "leaderships are at rest", c.leads_evenly)
     name, twin = met(c, jobs, state)
     killed = 0
 
@@ -30,13 +30,17 @@ def worker_killed(c, jobs, state):
     until(20, "three workers were killed", hit, pause=0.1)
     expect(killed, "no worker was killed in", state)
     exact(c, jobs, name, twin)
-    said = [line for line in jobs.log(name) if "attempt" in line and "signal" in line or "killed" in line]
-    expect(said, "nobody says that a worker was killed:", jobs.log(name))
+    log = jobs.log(name)
+    said = [line for line in log if "attempt" in line and "signal" in line or "killed" in line]
+    moved = any("(epoch 2)" in line for line in log)  # an owner that gives way says no more of its attempts
+    expect(said or (moved and tries > 1), "nobody says that a worker was killed:", log)
     nothing_left(c)
     forgotten(c)
+    if not said:
+        worker_killed(c, jobs, state, tries - 1)
 
 
-@scenario(limit=90, backends=("epoll",))
+@scenario(limit=150, backends=("epoll",))
 def workers_that_are_killed_are_replaced(env):
     c, jobs = begun(env)
     worker_killed(c, jobs, "map")

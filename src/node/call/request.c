@@ -51,6 +51,7 @@ struct request *request_new(struct node *n)
     r->room = REPLY_MAX;
     list_init(&r->link);
     list_init(&r->wants);
+    list_init(&r->slice.link);
     list_init(&r->behind);
     list_push(&n->requests, &r->all);
     n->request_count++;
@@ -167,6 +168,7 @@ void request_free(struct request *r)
     list_remove(&r->all);
     r->node->request_count -= !r->rests;
     list_remove(&r->link);
+    list_remove(&r->slice.link);
     unmap(r);
     buf_deinit(&r->fetch.lo);
     buf_deinit(&r->fetch.hi);
@@ -288,6 +290,7 @@ void request_done(struct request *r)
     if (r->away) away_free(r);
     order_passes(r);
     list_remove(&r->link);
+    list_remove(&r->slice.link);
     unmap(r);
     if (r->client && n->call->keeps(r)) return;
     request_nudge(r);
@@ -513,11 +516,20 @@ static enum attempt goes_away(struct request *r, struct group *g)
     return ATTEMPT_WAITS;
 }
 
+static void request_try(struct request *r, struct group *g);
+
+static void slice_came(struct slice_waiter *w)
+{
+    struct request *r = LIST_OF(w, struct request, slice);
+    request_try(r, r->node->group[r->group]);
+}
+
+/* Nothing in its group is signalled: who stands before it there has been tried. */
 static enum attempt gives_way(struct request *r, struct group *g)
 {
-    (void)waits_for(r, g, CAUSE_ANY);
-    group_signal(g, CAUSE_ANY);
-    return ATTEMPT_WAITS;
+    r->slice.go = slice_came;
+    if (list_empty(&r->slice.link)) slice_wait(r->node, &r->slice);
+    return waits_for(r, g, CAUSE_LEADER);
 }
 
 /* These heed the budget and the slice. Of what nodes ask each other only what carries a client's
@@ -530,7 +542,7 @@ static bool is_for_client(const struct request *r)
     return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_is_for(cmd);
 }
 
-static enum ran run(struct request *r, struct group *g)
+static enum ran run(struct request *r, struct group *g, bool brief)
 {
     const struct made *made = away_made(r);
     uint16_t node = r->client ? r->node->identity.node : r->origin;
@@ -542,6 +554,7 @@ static enum ran run(struct request *r, struct group *g)
                             .writer =
                                 seat_writer(node, r->client ? r->client->id : r->origin_client),
                             .lengthy = r->lengthy,
+                            .brief = brief,
                             .made = made};
     ahead_tell(r, &o);
     buf_clear(&r->reply);
@@ -553,12 +566,13 @@ static enum ran run(struct request *r, struct group *g)
 static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    switch (run(r, g)) {
+    bool brief = slice_is_over(n) && is_for_client(r) && !r->lengthy && !r->ahead;
+    switch (run(r, g, brief)) {
     case RAN_MISSED:
         if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
         request_fetch(r, g);
         return ATTEMPT_WAITS;
-    case RAN_LONG: return goes_away(r, g);
+    case RAN_LONG: return brief ? gives_way(r, g) : goes_away(r, g);
     case RAN_LOCKED: r->barred = true; return waits_for(r, g, CAUSE_LOCK);
     case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
     case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
@@ -577,6 +591,8 @@ static enum attempt evaluate(struct request *r, struct group *g)
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
+    bool admitted = r->lengthy || r->ahead ? !slice_is_over(n) : slice_admits(n, r->command);
+    if (!list_empty(&r->slice.link) || (!admitted && is_for_client(r))) return gives_way(r, g);
     bool locked = r->away && away_has_locks(r, g);
     r->barred = false;
     if (!group_begins(g) && !txn_answers_sealed(g, r->command))
@@ -591,7 +607,6 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         request_error(r, TEXT_MEMORY);
         return ATTEMPT_OVER;
     }
-    if (slice_is_over(n) && is_for_client(r)) return gives_way(r, g);
     if (!group_has_slots_of(g, r)) {
         if (!r->origin)
             return waits_for(r, g, CAUSE_LEADER); /* for the map to say where it is now */
@@ -675,6 +690,7 @@ bool request_forward(struct request *r, struct group *g)
     peer_put_command(n->peers[leader], &w);
     away_free(r);
     list_remove(&r->link);
+    list_remove(&r->slice.link);
     list_push(&n->peers[leader]->forwarded, &r->link);
     map_put(&n->requests_by_id, r->id, r);
     r->mapped = true;
@@ -780,6 +796,7 @@ static void request_try(struct request *r, struct group *g)
         return;
     }
     if (r->origin) {
+        if (group_is_elected(g)) return (void)waits_for(r, g, CAUSE_LEADER);
         request_status(r, WIRE_NOT_DONE);
         return;
     }
@@ -849,7 +866,7 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     if (waits)
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
                    timeout >= 0;
-    if (!admitted || !g || !group_serves(g)) {
+    if (!admitted || !g || !(group_serves(g) || group_is_elected(g))) {
         peer_put_reply(p, &(struct wire_reply){.id = w->id, .status = WIRE_NOT_DONE});
         return;
     }

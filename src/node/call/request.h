@@ -82,6 +82,7 @@ struct request {
     struct alarm *keeper; /* of who carries it out: rung when its turn may have come, or its client
                              has gone; or NULL */
 
+    struct slice_waiter slice; /* it is WAITING in its group's list meanwhile */
     struct space_fetch fetch;
     bool lengthy;        /* it takes long: it is done off the reactor */
     struct away *away;   /* ... and as far as that is; NULL: not begun (away.c) */

@@ -64,7 +64,7 @@ void rooms_turn(struct node *n)
         next = l->next;
         struct request *r = LIST_OF(l, struct request, wants);
         if (!may_come(r)) continue;
-        if (!budget_left(n)) return;
+        if (!budget_has(n, n->memory.allowed)) return;
         list_remove(&r->wants);
         r->allowed = r->wanted;
         n->peers[r->sent_to]->allowed += r->allowed;

@@ -47,7 +47,6 @@ void txn_begin(struct client *c, const struct command *cmd, const struct cmd_arg
 void txn_run(struct node *n, const struct call *c);
 /* A client's request that was for one group becomes a transaction; nothing of it was done. */
 void txn_take_over(struct request *r);
-void txns_turn(struct node *n); /* evaluates those of node->txns_due that one slice has time for */
 /* Those whose scripts wait end, and nothing of them is done. Returns how many. */
 uint32_t txn_kill_scripts(struct node *n);
 void txn_free_all(struct node *n);

@@ -1,11 +1,12 @@
 /* An evaluation that takes long is done on another thread. Its rows are the transaction's own, and
  * its keys are locked; meanwhile the transaction stands still: if it is to be given up, that is
- * done afterwards. So it does while it waits for the next turn's slice. */
+ * done afterwards. So it does while it waits for a slice. */
 #include "base/mem.h"
 #include "node/coord/txn.h"
 
 struct txn_away {
     struct budget_work job;
+    struct slice_waiter slice;
     struct transaction *t;
     struct users *users; /* held */
     struct view own;     /* unless it is an open one, which has a view */
@@ -32,7 +33,7 @@ static void run(void *ctx)
 
 static void away_end(struct txn_away *a)
 {
-    list_remove(&a->job.link);
+    if (a->slice.go) list_remove(&a->slice.link);
     view_deinit(&a->own);
     users_release(a->users);
     mem_free(a);
@@ -68,24 +69,20 @@ void transaction_go_away(struct transaction *t)
     budget_work(t->node, &a->job);
 }
 
-void transaction_give_way(struct transaction *t)
+static void slice_came(struct slice_waiter *w)
 {
-    t->away = mem_zalloc(sizeof *t->away);
-    t->away->t = t;
-    list_push(&t->node->txns_due, &t->away->job.link);
+    struct transaction *t = LIST_OF(w, struct txn_away, slice)->t;
+    away_end(t->away);
+    t->away = NULL;
+    t->given_up ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
+    transaction_end_if_over(t);
 }
 
-void txns_turn(struct node *n)
+void transaction_give_way(struct transaction *t)
 {
-    if (list_empty(&n->txns_due)) return;
-    slice_begin(n, 1);
-    while (!list_empty(&n->txns_due) && !slice_is_over(n) && !n->dead) {
-        struct transaction *t = LIST_OF(n->txns_due.next, struct txn_away, job.link)->t;
-        away_end(t->away);
-        t->away = NULL;
-        t->given_up ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
-        transaction_end_if_over(t);
-    }
+    struct txn_away *a = t->away = mem_zalloc(sizeof *a);
+    *a = (struct txn_away){.slice.go = slice_came, .t = t};
+    slice_wait(t->node, &a->slice);
 }
 
 void transaction_away_free(struct transaction *t)

@@ -43,11 +43,11 @@ void budget_look(struct node *n)
     n->memory.at = n->now + LOOK_EVERY;
 }
 
-bool budget_left(struct node *n)
+bool budget_has(struct node *n, uint64_t bytes)
 {
     if (!is_kept(n)) return true;
     budget_look(n);
-    return n->memory.seen + (mem_taken() - n->memory.taken) + n->memory.allowed < enough(n);
+    return n->memory.seen + (mem_taken() - n->memory.taken) + bytes < enough(n);
 }
 
 static struct list *next_waiting(struct node *n, bool asked)

@@ -86,8 +86,9 @@ struct node {
     uint32_t client_count;
     uint32_t turn_commands; /* of clients, in this turn */
     struct {
-        int64_t left;    /* ns, */
-        uint64_t at;     /* ... at this time */
+        int64_t left; /* ns, */
+        uint64_t at;  /* ... at this time */
+        struct list waiting;
     } slice;             /* slice.c */
     uint64_t clients_at; /* when to look at them again (clients_look) */
     uint64_t client_id, request_id;
@@ -169,14 +170,13 @@ struct node {
     const struct local_row **locals; /* [command_index]: who answers it, if this node does */
     struct scrub *scrub;
     struct forgets *forgets; /* that are over everywhere (txn_forget.c) */
-    struct list txns;     /* transactions over groups that clients of this node wait for (txn.c) */
-    struct list txns_due; /* ... those that wait for a slice (txn_away.c) */
-    struct list cuts;     /* that are being made here (cut.c) */
-    struct list opens;    /* of snapshots: streams that wait until they may be read (pin.c) */
-    struct list scans;    /* SNAPSHOT SCAN under way (snapshot.c) */
-    struct list decrees;  /* changes of the map that clients wait for (decree.c) */
-    struct list undumps;  /* payloads of RESTORE that are being read (restore.c) */
-    struct tasks *tasks;  /* attempts of jobs' tasks here (job_task.c) */
+    struct list txns;    /* transactions over groups that clients of this node wait for (txn.c) */
+    struct list cuts;    /* that are being made here (cut.c) */
+    struct list opens;   /* of snapshots: streams that wait until they may be read (pin.c) */
+    struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
+    struct list decrees; /* changes of the map that clients wait for (decree.c) */
+    struct list undumps; /* payloads of RESTORE that are being read (restore.c) */
+    struct tasks *tasks; /* attempts of jobs' tasks here (job_task.c) */
     uint32_t pins;
     struct jobs *jobs; /* that are owned here, and what is asked about jobs (job_internal.h) */
     uint64_t txn_seq;
@@ -192,7 +192,11 @@ void budget_set(struct node *n, uint64_t bytes);
 /* Allocations count by themselves; this is for what fills many buffers that have the room already.
  */
 void budget_take(struct node *n, size_t bytes);
-bool budget_left(struct node *n);
+bool budget_has(struct node *n, uint64_t bytes); /* more than so many */
+static inline bool budget_left(struct node *n)
+{
+    return budget_has(n, 0);
+}
 /* Of clients' commands. What an operator needs is served beyond it. */
 static inline bool budget_is_for(const struct command *cmd)
 {
@@ -215,10 +219,16 @@ struct budget_work {
 void budget_work(struct node *n, struct budget_work *w);
 
 /* ---- slice.c ---- */
-void slice_begin(struct node *n, uint32_t shares); /* one of so many equal parts of a slice */
+void slice_begin(struct node *n);
 /* Just now the reactor has computed for about so long, and copied so much. */
 void slice_spend(struct node *n, uint64_t ns, size_t bytes);
 void slice_measure(struct node *n); /* ... or has done what nobody can estimate: a script */
+struct slice_waiter {
+    struct list link; /* list_remove: it waits no more */
+    void (*go)(struct slice_waiter *w);
+};
+void slice_wait(struct node *n, struct slice_waiter *w);
+void slice_turn(struct node *n);
 static inline bool slice_is_over(const struct node *n)
 {
     return n->slice.left <= 0;
@@ -226,6 +236,11 @@ static inline bool slice_is_over(const struct node *n)
 static inline uint64_t slice_light(const struct node *n) /* ns that are not counted */
 {
     return n->config.read_ns / 512;
+}
+/* Once the slice is over these are still tried, for they are mostly light (run_options.brief). */
+static inline bool slice_admits(const struct node *n, const struct command *cmd)
+{
+    return !slice_is_over(n) || cmd->flags & (CMD_FAST | CMD_STORES);
 }
 
 /* ---- time ---- */

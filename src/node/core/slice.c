@@ -1,13 +1,14 @@
 /* Time slices: many commands that are short one by one must not add up to a long turn. Each part of
- * a turn that works for clients has a slice, and leaves what is not done when that is over for the
- * next turn. What is light is not counted, and costs no look at the clock. */
+ * a turn that works for clients has a slice. What finds it over waits in one queue, first come,
+ * first served, which has a slice of its own in each turn. What is light is not counted, and costs
+ * no look at the clock. */
 #include "node/core/core.h"
 
 #define BYTES_OF_NS 8 /* that are copied */
 
-void slice_begin(struct node *n, uint32_t shares)
+void slice_begin(struct node *n)
 {
-    n->slice.left = (int64_t)(n->config.write_ns / 2 / shares + 1);
+    n->slice.left = (int64_t)(n->config.write_ns / 2 + 1);
     n->slice.at = io_now(n->io);
 }
 
@@ -27,4 +28,19 @@ void slice_spend(struct node *n, uint64_t ns, size_t bytes)
 void slice_measure(struct node *n)
 {
     spend(n, 0);
+}
+
+void slice_wait(struct node *n, struct slice_waiter *w)
+{
+    list_push(&n->slice.waiting, &w->link);
+}
+
+void slice_turn(struct node *n)
+{
+    if (list_empty(&n->slice.waiting)) return;
+    slice_begin(n);
+    for (struct list *l; !slice_is_over(n) && !n->dead && (l = list_pop(&n->slice.waiting));) {
+        struct slice_waiter *w = LIST_OF(l, struct slice_waiter, link);
+        w->go(w);
+    }
 }

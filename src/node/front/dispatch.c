@@ -75,8 +75,8 @@ static bool must_read_first(struct client *c)
     return unread > UNREAD_MAX && !budget_left(c->node) && hold_back(c);
 }
 
-/* By CLIENT PAUSE or its user's limits; or it may publish, and subscribers are far behind. True:
- * the client is stalled.
+/* By CLIENT PAUSE, its user's limits or a fence; or it may publish, and subscribers are far behind.
+ * True: the client is stalled.
  */
 static bool is_held_back(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
@@ -87,6 +87,7 @@ static bool is_held_back(struct client *c, const struct command *cmd, const stru
                   (n->holds_all || (exec ? flags & CMD_PAUSED : dispatch_pauses(n, cmd, a)));
     bool waits = (paused || (flags & CMD_PUBLISH && post_lags(n))) &&
                  (exec || multi_count(c) < 0); /* else it is only queued */
+    waits |= cmd->flags & CMD_FENCE && c->answer_count;
     if (c->user->bytes_max) waits |= client_in_flight(c) > auth_share(c);
     return (waits || (c->user->ops_max && !auth_has_turn(c))) && hold_back(c);
 }

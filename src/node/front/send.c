@@ -129,9 +129,9 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     uint64_t ms;
 
     struct run_options options = options_of(c);
-    options.brief = slice_is_over(n); /* what is light passes even then */
-    bool served = group_begins(g) && (!options.brief || cmd->flags & (CMD_FAST | CMD_STORES)) &&
-                  group_has_slot(g, slot) && (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
+    options.brief = slice_is_over(n);
+    bool served = group_begins(g) && slice_admits(n, cmd) && group_has_slot(g, slot) &&
+                  (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
                   txn_may_run(g, cmd, a, n->now);
     bool overtakes = c->async && c->async_epoch != n->leader_epoch;
     bool waits = await_time(cmd, a, &ms); /* perhaps: then nothing behind it is done before */

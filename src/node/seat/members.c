@@ -70,6 +70,12 @@ bool group_serves(const struct group *g)
     return g->leading && !g->broken && g->doubt != GROUP_LOST;
 }
 
+bool group_is_elected(const struct group *g)
+{
+    return g->px && paxos_role(g->px) == PAXOS_LEADER && !g->broken && !g->blind &&
+           g->doubt != GROUP_LOST;
+}
+
 bool group_begins(const struct group *g)
 {
     bool sealed = group_serves(g) && g->shard->sealed && !MUTANT(MUTANT_SEALED_SERVES);
