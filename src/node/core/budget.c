@@ -1,7 +1,4 @@
-/* The node's memory budget: from three quarters of it on clients' commands are refused, and who
- * sends a large one is cut off; the rest is for what has begun by then. What the process has is
- * looked at each LOOK_EVERY, and sooner where much was allocated since, by whomever. */
-#include "node/core/core.h"
+#include "node/core/budget.h"
 #include "base/mem.h"
 
 #define LOOK_EVERY (10 * MS)

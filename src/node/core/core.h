@@ -183,66 +183,6 @@ struct node {
     uint64_t txn_clock; /* the greatest age given or heard of: ms since 1970 << 20, and a count */
 };
 
-/* ---- budget.c ---- */
-#define BUDGET_MIN (256ull << 20)
-#define TEXT_MEMORY                                                                                \
-    "OOM this node has used up its memory budget (node-memory), mostly for replies that clients "  \
-    "do not read: nothing was done; send again later"
-void budget_set(struct node *n, uint64_t bytes);
-/* Allocations count by themselves; this is for what fills many buffers that have the room already.
- */
-void budget_take(struct node *n, size_t bytes);
-bool budget_has(struct node *n, uint64_t bytes); /* more than so many */
-static inline bool budget_left(struct node *n)
-{
-    return budget_has(n, 0);
-}
-/* Of clients' commands. What an operator needs is served beyond it. */
-static inline bool budget_is_for(const struct command *cmd)
-{
-    return !(cmd->flags & (CMD_LOCAL | CMD_SYSTEM)) || cmd->flags & CMD_BULKY;
-}
-/* For who copies much, and cannot refuse: what was freed goes back to the kernel in time. */
-void budget_look(struct node *n);
-
-/* Work off the reactor that makes a reply of any size. Few run at once, and the budget is asked as
- * each begins: beyond it `run` is left out, and `done` finds `starved`. */
-struct budget_work {
-    struct io_work work; /* the caller's to fill in */
-    bool locks; /* it is `asked`, and others wait for its keys: it takes turns with the first of
-                   those without */
-    bool starved;
-    struct node *node;
-    struct list link;
-    struct io_work outer;
-};
-void budget_work(struct node *n, struct budget_work *w);
-
-/* ---- slice.c ---- */
-void slice_begin(struct node *n);
-/* Just now the reactor has computed for about so long, and copied so much. */
-void slice_spend(struct node *n, uint64_t ns, size_t bytes);
-void slice_measure(struct node *n); /* ... or has done what nobody can estimate: a script */
-struct slice_waiter {
-    struct list link; /* list_remove: it waits no more */
-    void (*go)(struct slice_waiter *w);
-};
-void slice_wait(struct node *n, struct slice_waiter *w);
-void slice_turn(struct node *n);
-static inline bool slice_is_over(const struct node *n)
-{
-    return n->slice.left <= 0;
-}
-static inline uint64_t slice_light(const struct node *n) /* ns that are not counted */
-{
-    return n->config.read_ns / 512;
-}
-/* Once the slice is over these are still tried, for they are mostly light (run_options.brief). */
-static inline bool slice_admits(const struct node *n, const struct command *cmd)
-{
-    return !slice_is_over(n) || cmd->flags & (CMD_FAST | CMD_STORES);
-}
-
 /* ---- time ---- */
 /* The first tick from `at` on: what is due at nearly one time wakes the node once. */
 static inline uint64_t node_tick(const struct node *n, uint64_t at)

@@ -1,8 +1,4 @@
-/* Time slices: many commands that are short one by one must not add up to a long turn. Each part of
- * a turn that works for clients has a slice. What finds it over waits in one queue, first come,
- * first served, which has a slice of its own in each turn. What is light is not counted, and costs
- * no look at the clock. */
-#include "node/core/core.h"
+#include "node/core/slice.h"
 
 #define BYTES_OF_NS 8 /* that are copied */
 

@@ -10,6 +10,8 @@
 #ifndef SYNOD_NODE_SEAT_SEAT_H
 #define SYNOD_NODE_SEAT_SEAT_H
 
+#include "node/core/budget.h"
+#include "node/core/slice.h"
 #include "node/seat/group.h"
 
 struct timeline;
