@@ -799,8 +799,11 @@ TEST(beyond_its_memory_budget_a_node_refuses_its_clients_and_those_of_others)
     client_expect(k[0], "+OK\r\n");
     cluster_run(&c, 2000);
     assert_int_equal(cluster_leader(&c, 0), full);
+    client_says(k[0], "MULTI\r\nINCR a", "+OK\r\n" QUEUED);
     process_bytes = 1u << 30;
     cluster_run(&c, 20);
+    client_say(k[0], "EXEC");
+    assert_true(starts(client_reply(k[0], &reply), "-OOM"));
     for (int i = 0; i < 2; i++) {
         client_say(k[i], "INCR a");
         assert_true(starts(client_reply(k[i], &reply), "-OOM"));

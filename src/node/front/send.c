@@ -130,7 +130,9 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
 
     struct run_options options = options_of(c);
     options.brief = slice_is_over(n);
-    bool served = group_begins(g) && slice_admits(n, cmd) && group_has_slot(g, slot) &&
+    bool refused =
+        cmd->kind == CMD_IS_BATCH && !budget_left(n); /* EXEC has passed as a local one */
+    bool served = !refused && group_begins(g) && slice_admits(n, cmd) && group_has_slot(g, slot) &&
                   (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
                   txn_may_run(g, cmd, a, n->now);
     bool overtakes = c->async && c->async_epoch != n->leader_epoch;
