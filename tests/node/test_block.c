@@ -311,6 +311,26 @@ TEST(nothing_overtakes_a_write_of_its_connection_that_waits_at_the_leader)
     cluster_deinit(&c);
 }
 
+TEST(what_waits_for_its_connection_waits_for_nothing_else)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 4, 0);
+    struct client *k = client_open(&c, cluster_other(&c, 3)), *holder = client_open(&c, 0);
+    client_says(k, "RPUSH b item", ":1\r\n");
+    client_says(holder, "BEGIN\r\nDEL a", "+OK\r\n:0\r\n");
+    uint64_t began = world_now(c.w);
+    client_says(k, "SET {a}x 1\r\nBLPOP b a 1", "+OK\r\n");
+    expect_popped(k, "b", "item");
+    client_says(holder, "ROLLBACK", "+OK\r\n");
+    client_says(k, "CLIENT PAUSE 5000 WRITE\r\nSNAPSHOT CREATE\r\nCLIENT UNPAUSE", "+OK\r\n");
+    assert_int_equal(client_reply(k, &reply).data[0], '$');
+    client_expect(k, "+OK\r\n");
+    assert_in_range(world_now(c.w) - began, 0, 1000000000);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST(who_waits_again_and_again_is_told_its_errors_at_once)
 {
     struct cluster c;

@@ -267,8 +267,9 @@ size_t client_in_flight(const struct client *c)
 
 bool client_must_pause(const struct client *c)
 {
-    return c->barrier || c->stalled || c->closing || c->answer_count >= CLIENT_ANSWERS_MAX ||
-           client_has_enough(c) || c->async_bytes + c->said.size - c->said_at > CLIENT_ASYNC_MAX;
+    return c->barrier || c->stalled || c->fenced || c->closing ||
+           c->answer_count >= CLIENT_ANSWERS_MAX || client_has_enough(c) ||
+           c->async_bytes + c->said.size - c->said_at > CLIENT_ASYNC_MAX;
 }
 
 const struct request *client_first_request(const struct client *c)

@@ -69,6 +69,7 @@ struct client {
     const char *cut_off; /* why it gets nothing more, and is closed soon; NULL: it is not */
     struct list monitor; /* in node->access.monitors, or alone */
     bool held_back;      /* its next command waits for a later look: CLIENT PAUSE, limits */
+    bool fenced;         /* ... or for all its answers to leave */
     bool idles;          /* it waited for a key, and will most likely again (block.c) */
     uint32_t lag_max_ms; /* READONLY: how stale a read may be */
     struct seen *seen;   /* [group]; NULL: it never said READONLY */

@@ -532,7 +532,7 @@ static enum attempt gives_way(struct request *r, struct group *g)
     return waits_for(r, g, CAUSE_LEADER);
 }
 
-/* These heed the budget and the slice. Of what nodes ask each other only what carries a client's
+/* These heed the budget. Of what nodes ask each other only what carries a client's
  * commands, and a LOCK that is answered by rows: an empty one keeps a transaction alive. */
 static bool is_for_client(const struct request *r)
 {
@@ -540,6 +540,12 @@ static bool is_for_client(const struct request *r)
     if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) return true;
     if (cmd->kind == CMD_IS_LOCK) return r->args.v[5].size || r->args.v[9].size;
     return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_is_for(cmd);
+}
+
+/* What is done in steps, or elsewhere, is cut short already, and must not queue for each step. */
+static bool heeds_slice(const struct request *r)
+{
+    return is_for_client(r) && !r->lengthy && !r->ahead;
 }
 
 static enum ran run(struct request *r, struct group *g, bool brief)
@@ -566,7 +572,7 @@ static enum ran run(struct request *r, struct group *g, bool brief)
 static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    bool brief = slice_is_over(n) && is_for_client(r) && !r->lengthy && !r->ahead;
+    bool brief = slice_is_over(n) && heeds_slice(r);
     switch (run(r, g, brief)) {
     case RAN_MISSED:
         if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
@@ -591,8 +597,8 @@ static enum attempt evaluate(struct request *r, struct group *g)
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    bool admitted = r->lengthy || r->ahead ? !slice_is_over(n) : slice_admits(n, r->command);
-    if (!list_empty(&r->slice.link) || (!admitted && is_for_client(r))) return gives_way(r, g);
+    if (!list_empty(&r->slice.link) || (!slice_admits(n, r->command) && heeds_slice(r)))
+        return gives_way(r, g);
     bool locked = r->away && away_has_locks(r, g);
     r->barred = false;
     if (!group_begins(g) && !txn_answers_sealed(g, r->command))

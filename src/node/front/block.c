@@ -489,9 +489,8 @@ bool block_first(struct client *c, const struct command *cmd, const struct cmd_a
 {
     uint64_t ms;
     struct buf nil = {0};
-    bool alone = !c->async; /* else a word could overtake what its client has asked before */
-    bool waits = alone && !c->session && await_time(cmd, a, &ms) &&
-                 says_nil(c->node, cmd, a, c->version, &nil);
+    bool waits =
+        !c->session && await_time(cmd, a, &ms) && says_nil(c->node, cmd, a, c->version, &nil);
     if (waits) {
         struct request *r = request_parent(c, cmd, a);
         buf_append_bytes(&r->reply, buf_bytes(&nil));

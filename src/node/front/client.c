@@ -94,6 +94,7 @@ void client_release(struct client *c)
     buf_drop_taken(&c->held, &c->held_at);
     buf_drop_taken(&c->said, &c->said_at);
     if (c->answer_count == 0 || block_waits(client_first_request(c))) list_remove(&c->waiting);
+    if (c->answer_count == 0) c->fenced = false;
     if (c->in_doubt || (c->closing && c->answer_count == 0)) {
         client_hang_up(c, true);
         return;

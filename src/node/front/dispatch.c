@@ -2,6 +2,7 @@
  * by the node itself (local.c), or sent to its groups (send.c). */
 #include "node/front/local.h"
 #include "base/assert.h"
+#include "redis/await.h"
 
 #define UNREAD_MAX (8u << 10) /* bytes of replies for one client, beyond the memory budget */
 
@@ -75,7 +76,17 @@ static bool must_read_first(struct client *c)
     return unread > UNREAD_MAX && !budget_left(c->node) && hold_back(c);
 }
 
-/* By CLIENT PAUSE, its user's limits or a fence; or it may publish, and subscribers are far behind.
+/* These ask groups in the node's name, so they could overtake what their client has asked before.
+ * True: they wait until that is answered (client_release). */
+static bool is_fenced(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    uint64_t ms;
+    bool blocks = c->async && cmd->awaits && multi_count(c) < 0 && await_time(cmd, a, &ms);
+    c->fenced = blocks || (cmd->flags & CMD_FENCE && c->answer_count);
+    return c->fenced;
+}
+
+/* By CLIENT PAUSE or its user's limits; or it may publish, and subscribers are far behind.
  * True: the client is stalled.
  */
 static bool is_held_back(struct client *c, const struct command *cmd, const struct cmd_args *a)
@@ -87,7 +98,6 @@ static bool is_held_back(struct client *c, const struct command *cmd, const stru
                   (n->holds_all || (exec ? flags & CMD_PAUSED : dispatch_pauses(n, cmd, a)));
     bool waits = (paused || (flags & CMD_PUBLISH && post_lags(n))) &&
                  (exec || multi_count(c) < 0); /* else it is only queued */
-    waits |= cmd->flags & CMD_FENCE && c->answer_count;
     if (c->user->bytes_max) waits |= client_in_flight(c) > auth_share(c);
     return (waits || (c->user->ops_max && !auth_has_turn(c))) && hold_back(c);
 }
@@ -142,7 +152,9 @@ bool dispatch_command(struct client *c)
     if (must_read_first(c)) return false;
     c->last_command = NULL;
     if (!(exec && multi_ends_badly(c, &rest, &out)) && is_admitted(c, cmd, &a, &out))
-        how = is_held_back(c, inner, &rest) ? SCRIPT_STALL : script_resolve(c, inner, &rest);
+        how = is_fenced(c, inner, &rest) || is_held_back(c, inner, &rest)
+                  ? SCRIPT_STALL
+                  : script_resolve(c, inner, &rest);
     if (how == SCRIPT_STALL) return false;
     c->node->stats.commands++;
     c->commands++;

@@ -72,8 +72,8 @@ bool group_serves(const struct group *g)
 
 bool group_is_elected(const struct group *g)
 {
-    return g->px && paxos_role(g->px) == PAXOS_LEADER && !g->broken && !g->blind &&
-           g->doubt != GROUP_LOST;
+    if (!g->px || paxos_role(g->px) != PAXOS_LEADER) return false;
+    return g->era_ballot != paxos_promised(g->px) && !g->broken && g->doubt != GROUP_LOST;
 }
 
 bool group_begins(const struct group *g)

@@ -120,8 +120,8 @@ void group_installed(struct group *g, const struct paxos_config *config); /* the
 /* ---- members.c ---- */
 bool group_can_write(struct group *g);    /* an evaluation that writes may be started */
 bool group_serves(const struct group *g); /* leads; evaluates commands, if group_begins too */
-/* It serves, or will as soon as it has learnt what its predecessors chose. Others send it commands
- * already; if it refused one and did the next, the first could not be sent again. */
+/* It does not serve yet, but will once it has learnt what its predecessors chose. Others send it
+ * commands already; if it refused one and did the next, the first could not be sent again. */
 bool group_is_elected(const struct group *g);
 /* A command may be evaluated now. Not while the leadership is handed over: it could be lost with
  * the old era, where the successor can simply be asked. */
