@@ -34,7 +34,9 @@ HOSTILE = (  # what it is called, the source of map, what the error says
 
 
 def hostile(jobs, name, source, says):
-    jobs.submit(name, "MAP", "LUA", source, "REDUCE", "COUNT", "MATCH", "doc:1", "LIMITS", *ONE, "SPILL", "8m")
+    # A source runs in every map, also in those without a key; each attempt at an endless one burns a second, at a low priority.
+    maps = ("TASKS", 1, "LUA", source) if name == "endless source" else ("MAP", "LUA", source, "MATCH", "doc:1")
+    jobs.submit(name, *maps, "REDUCE", "COUNT", "LIMITS", *ONE, "SPILL", "8m")
     error = jobs.failed(name, seconds=60)
     expect(any(s in error for s in says), f"{name} failed with '{error}', nothing of", says)
     expect(error.startswith(("map failed", "the source failed", "the task", "more than")) or "map" in error, f"{name}: whose fault is", error)
