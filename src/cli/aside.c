@@ -60,8 +60,7 @@ static int set_aside(const char *dir, const char *name)
     return failed;
 }
 
-bool aside_past(struct io *io, const char *dir, void (*log)(void *ctx, const char *line),
-                char *error, size_t error_size)
+bool aside_past(struct io *io, const char *dir, log_line_fn *log, char *error, size_t error_size)
 {
     char name[64], line[1024];
     uint64_t disk = node_past_disk(io);
@@ -76,6 +75,6 @@ bool aside_past(struct io *io, const char *dir, void (*log)(void *ctx, const cha
     }
     snprintf(line, sizeof line,
              "the old data is in %s/%s; once the cluster is well, it may be deleted", dir, name);
-    log(NULL, line);
+    log(NULL, LOG_LEVEL_WARN, line);
     return true;
 }

@@ -4,10 +4,10 @@
 #define SYNOD_CLI_ASIDE_H
 
 #include "base/io.h"
+#include "base/log_level.h"
 
 /* Before the engine is opened. True also where there is nothing to set aside. A crash in the midst
  * of it is taken up where it stopped. */
-bool aside_past(struct io *io, const char *dir, void (*log)(void *ctx, const char *line),
-                char *error, size_t error_size);
+bool aside_past(struct io *io, const char *dir, log_line_fn *log, char *error, size_t error_size);
 
 #endif

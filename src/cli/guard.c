@@ -77,8 +77,9 @@ static void audit_write(struct guard *g)
     bool fails = write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
     if (fails) g->said.audit_lost += g->audit_lines.size;
     if (fails != g->audit_fails)
-        g->log(NULL, fails ? "the audit cannot be written: its lines are lost"
-                           : "the audit is written again");
+        g->log(NULL, fails ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
+               fails ? "the audit cannot be written: its lines are lost"
+                     : "the audit is written again");
     g->audit_fails = fails;
     buf_deinit(&g->audit_lines);
 }
@@ -194,8 +195,9 @@ static int peer_port_settle(struct guard *g, const struct server_options *o)
     address_put(g->bind_peer, o->tls.cluster ? HOST_TLS_NODES : "", o->bind_peer);
     if (g->secret.size || o->tls.cluster) return EXIT_DONE;
     if (!o->protected_mode && !io_is_loopback(o->bind_peer)) {
-        g->log(NULL, "no --secret-file, and --protected-mode no: whoever reaches the peer port "
-                     "may read and write everything");
+        g->log(NULL, LOG_LEVEL_WARN,
+               "no --secret-file, and --protected-mode no: whoever reaches the peer port "
+               "may read and write everything");
         return EXIT_DONE;
     }
     if (!io_is_loopback(o->bind_peer)) {
@@ -205,10 +207,12 @@ static int peer_port_settle(struct guard *g, const struct server_options *o)
                             "network that you trust, with --protected-mode no",
                             o->peer);
         snprintf(g->bind_peer, sizeof g->bind_peer, "127.0.0.1%s", strrchr(o->bind_peer, ':'));
-        g->log(NULL, "no --secret-file: the peer port listens on loopback only, so nodes of "
-                     "other machines cannot reach it");
+        g->log(NULL, LOG_LEVEL_WARN,
+               "no --secret-file: the peer port listens on loopback only, so nodes of "
+               "other machines cannot reach it");
     } else if (o->password || o->users_file) {
-        g->log(NULL, "no --secret-file: who is on this machine needs no password at the peer port");
+        g->log(NULL, LOG_LEVEL_WARN,
+               "no --secret-file: who is on this machine needs no password at the peer port");
     }
     return EXIT_DONE;
 }
@@ -272,7 +276,7 @@ static void warn_of_end(struct guard *g)
     snprintf(line, sizeof line,
              "the certificate ends in %lld days: replace its files, and send SIGHUP",
              (long long)days);
-    g->log(NULL, line);
+    g->log(NULL, LOG_LEVEL_WARN, line);
 }
 
 void guard_turn(struct guard *g, struct node *n)
@@ -287,10 +291,12 @@ void guard_reopen(struct guard *g)
     const struct server_options *o = g->options;
     char error[512];
     if (o->audit_file && !audit_open(g))
-        g->log(NULL, "SIGHUP: the audit cannot be opened again, and goes on as it was");
+        g->log(NULL, LOG_LEVEL_ERROR,
+               "SIGHUP: the audit cannot be opened again, and goes on as it was");
     if (!o->tls.cert_file) return;
     bool good = tls_load(g, g->tls, error, sizeof error);
-    if (!good) g->log(NULL, error);
-    g->log(NULL, good ? "SIGHUP: the certificates were read again"
-                      : "SIGHUP: the certificates stay as they were");
+    if (!good) g->log(NULL, LOG_LEVEL_ERROR, error);
+    g->log(NULL, good ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
+           good ? "SIGHUP: the certificates were read again"
+                : "SIGHUP: the certificates stay as they were");
 }

@@ -10,7 +10,7 @@
 
 struct guard {
     const struct server_options *options;
-    void (*log)(void *ctx, const char *line);
+    log_line_fn *log;
     struct buf secret, other_secret, audit_lines;
     char rescue[65];
     char bind_client[GUARD_ADDRESS], bind_tls[GUARD_ADDRESS], bind_peer[GUARD_ADDRESS],

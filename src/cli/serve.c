@@ -44,12 +44,13 @@ struct server {
     char log[4096]; /* the file that standard output was at the start; empty: none */
 };
 
-static void log_line(void *ctx, const char *line)
+static void log_line(void *ctx, enum log_level level, const char *line)
 {
     char stamp[32];
     time_t now = time(NULL);
     struct tm tm;
     (void)ctx;
+    (void)level;
     strftime(stamp, sizeof stamp, "%Y-%m-%d %H:%M:%S", localtime_r(&now, &tm));
     printf("%s %s\n", stamp, line);
     fflush(stdout);
@@ -58,7 +59,7 @@ static void log_line(void *ctx, const char *line)
 /* What was acknowledged is on disk; nothing that could be done now would make it safer. */
 static void fatal(void *ctx, const char *why)
 {
-    log_line(ctx, why);
+    log_line(ctx, LOG_LEVEL_ERROR, why);
     fprintf(stderr, "synod: %s\n", why);
     fflush(NULL);
     _exit(EXIT_FAILED);
@@ -82,7 +83,7 @@ static void start_again(void)
 
 static void again(void *ctx, const char *why)
 {
-    log_line(ctx, why);
+    log_line(ctx, LOG_LEVEL_WARN, why);
     start_again();
     fatal(ctx, "cannot start again by itself; start this node again");
 }
@@ -153,8 +154,9 @@ static void log_reopen(struct server *s)
     reopen_asked = 0;
     int file = *s->log ? open(s->log, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0644) : -1;
     if (file < 0) {
-        log_line(NULL, *s->log ? "SIGHUP: the log cannot be opened again, and goes on as it was"
-                               : "SIGHUP: the log is no file, and goes on as it was");
+        log_line(NULL, LOG_LEVEL_WARN,
+                 *s->log ? "SIGHUP: the log cannot be opened again, and goes on as it was"
+                         : "SIGHUP: the log is no file, and goes on as it was");
         return;
     }
     bool both = fstat(STDOUT_FILENO, &out) == 0 && fstat(STDERR_FILENO, &err) == 0 &&
@@ -162,7 +164,7 @@ static void log_reopen(struct server *s)
     dup2(file, STDOUT_FILENO);
     if (both) dup2(file, STDERR_FILENO);
     close(file);
-    log_line(NULL, "SIGHUP: the log was opened again");
+    log_line(NULL, LOG_LEVEL_INFO, "SIGHUP: the log was opened again");
 }
 
 /* Clients that there are descriptors for. */
@@ -178,7 +180,7 @@ static uint32_t clients_limit(void)
                  "maxclients is %u, not %u: this process may open %u files at most; raise that "
                  "(ulimit -n, LimitNOFILE)",
                  limit, CLIENTS_MAX, all);
-        log_line(NULL, line);
+        log_line(NULL, LOG_LEVEL_WARN, line);
     }
     return limit;
 }
@@ -319,14 +321,14 @@ int server_run(const struct server_options *options)
     if (node_id(s.node)) snprintf(who, sizeof who, "node %u", node_id(s.node));
     snprintf(line, sizeof line, "synod %s: %s, serves clients on %s, peers on %s (%s)",
              SYNOD_VERSION, who, options->listen, options->peer, host_backend_name(s.host));
-    log_line(NULL, line);
+    log_line(NULL, LOG_LEVEL_INFO, line);
     tell_systemd();
     host_run(s.host);
     if (!stop_asked && node_wants_restart(s.node)) {
         start_again();
-        log_line(NULL, "the node cannot start itself again; start it");
+        log_line(NULL, LOG_LEVEL_ERROR, "the node cannot start itself again; start it");
     }
-    log_line(NULL, "stopped");
+    log_line(NULL, LOG_LEVEL_INFO, "stopped");
     /* Everything acknowledged is in the log; memory and files are the system's to take back. */
     fflush(NULL);
     _exit(EXIT_DONE);

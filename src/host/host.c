@@ -123,7 +123,7 @@ static const struct io_ops host_io_ops = {
     .turns = turns_get,
 };
 
-void host_log(struct host *h, const char *format, ...)
+void host_log(struct host *h, enum log_level level, const char *format, ...)
 {
     if (!h->log) return;
     char line[256];
@@ -131,7 +131,7 @@ void host_log(struct host *h, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    h->log(h->log_ctx, line);
+    h->log(h->log_ctx, level, line);
 }
 
 /* ---- birth and death ---- */
@@ -159,7 +159,7 @@ static int host_start_poller(struct host *h, enum host_backend backend, char *er
                            strerror(-refused));
             return refused;
         }
-        host_log(h,
+        host_log(h, LOG_LEVEL_WARN,
                  "io_uring cannot be used: %s: %s (often a container's seccomp profile or "
                  "kernel.io_uring_disabled); "
                  "using epoll",

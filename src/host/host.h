@@ -5,6 +5,7 @@
 #define SYNOD_HOST_H
 
 #include "base/io.h"
+#include "base/log_level.h"
 
 enum host_backend { HOST_AUTO, HOST_URING, HOST_EPOLL };
 /* Who writes files under io_uring: whichever suits the disk and the moment (file_pool.c), or always
@@ -19,7 +20,7 @@ struct host_options {
     unsigned pool_threads;  /* 0: two */
     unsigned batch_threads; /* of io_work.batch; 0: two */
     /* One line for the operator, without newline (for example: why io_uring is not used). */
-    void (*log)(void *ctx, const char *line);
+    log_line_fn *log;
     void *log_ctx;
     /* Faults to plant, for tests of real processes; NULL: none. Comma-separated, unknown ones are
      * an error of host_new: write-eio-after=N     every file write after the first N fails with

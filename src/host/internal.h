@@ -171,7 +171,7 @@ struct host {
     const struct poller_ops *ops;
     struct poller *poller;
     struct prng prng;
-    void (*log)(void *ctx, const char *line);
+    log_line_fn *log;
     void *log_ctx;
     atomic_bool stopping, wake_sent;
     int wake_fd; /* an eventfd, never read: each write is an edge */
@@ -216,7 +216,8 @@ static inline struct conn *conn_of(struct io_conn *c)
 }
 uint64_t host_now(void);
 void host_wake(struct host *h); /* any thread, or a signal handler */
-void host_log(struct host *h, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void host_log(struct host *h, enum log_level level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 /* The loop has something to do at once. */
 static inline bool host_pressing(const struct host *h)
 {

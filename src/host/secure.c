@@ -48,7 +48,7 @@ static void fail(struct host *h, struct conn *c, const char *why)
     uint64_t now = host_now();
     if (now >= h->tls_warn_at) {
         h->tls_warn_at = now + WARN_EVERY_NS;
-        host_log(h, "TLS with %s failed: %s", c->io.peer, why);
+        host_log(h, LOG_LEVEL_WARN, "TLS with %s failed: %s", c->io.peer, why);
     }
     leave_state(c->secure, SECURE_FAILED);
     conn_refuse(h, c, -EPROTO);

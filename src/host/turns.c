@@ -74,7 +74,8 @@ static void warn(struct host *h, const struct io_turn *turn)
     if (turn->group != UINT32_MAX) (void)snprintf(group, sizeof group, ", group %u", turn->group);
     if (t->unsaid)
         (void)snprintf(more, sizeof more, "; %u more since the last such line", t->unsaid);
-    host_log(h, "a turn took %" PRIu64 " ms, %" PRIu64 " ms of the processor: %s%s%s",
+    host_log(h, LOG_LEVEL_WARN,
+             "a turn took %" PRIu64 " ms, %" PRIu64 " ms of the processor: %s%s%s",
              turn->ns / 1000000, turn->cpu_ns / 1000000, turn->what, group, more);
     t->warned_at = turn->ended;
     t->unsaid = 0;

@@ -117,7 +117,7 @@ static bool open_state(struct node *n, char *error, size_t error_size)
     if (log_open(n->io, &options, restore_record, n, &n->log, error, error_size) != LOG_OPENED)
         return false;
     n->log_end = log_synced(n->log);
-    if (error_size && error[0]) node_log(n, "%s", error);
+    if (error_size && error[0]) node_log(n, LOG_LEVEL_WARN, "%s", error);
     for (uint32_t i = 0; i < n->group_count; i++)
         if (n->group[i]->px) group_trust_log(n->group[i]);
     for (uint32_t i = 0; i < NODE_GROUPS_MAX;

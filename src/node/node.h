@@ -10,6 +10,7 @@
 #define SYNOD_NODE_H
 
 #include "base/io.h"
+#include "base/log_level.h"
 #include "base/trace.h"
 #include "paxos/paxos.h"
 #include "store/engine.h"
@@ -103,7 +104,7 @@ struct node_config {
     struct trace *trace;      /* where its last events go; NULL: a place of its own */
     const char *backend_name; /* for INFO: "io_uring", "epoll", "sim" */
 
-    void (*log_line)(void *ctx, const char *line); /* one line for the operator; may be NULL */
+    log_line_fn *log_line; /* one line for the operator; may be NULL */
     /* The node cannot go on (a log write failed, its disk was replaced, ...): must end this node
      * and not return into it. In the server: prints and _exits; in the simulator: a longjmp-free
      * "crash me now" that marks the node dead, after which every io call made while unwinding is

@@ -72,8 +72,9 @@ void node_look(struct alarm *a)
     enum log_room room = log_room(n->log);
     bool full = room != LOG_ROOM_OK;
     if (full != n->log_full)
-        node_log(n, full ? "the disk is nearly full: writes are refused until there is room"
-                         : "there is room on the disk again: writes are accepted");
+        node_log(n, full ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
+                 full ? "the disk is nearly full: writes are refused until there is room"
+                      : "there is room on the disk again: writes are accepted");
     n->log_full = full;
     n->log_stuck = room == LOG_ROOM_NONE;
     if (peers_changed(n))

@@ -351,9 +351,10 @@ BOTH(when_descriptors_run_out_accepting_pauses_and_goes_on)
 
 /* ---- long turns ---- */
 
-static void keep_line(void *ctx, const char *line)
+static void keep_line(void *ctx, enum log_level level, const char *line)
 {
     char *kept = ctx;
+    (void)level;
     strcat(kept, line);
     strcat(kept, "\n");
 }

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-void node_log(struct node *n, const char *format, ...)
+void node_log(struct node *n, enum log_level level, const char *format, ...)
 {
     char line[512];
     va_list args;
@@ -12,7 +12,7 @@ void node_log(struct node *n, const char *format, ...)
     (void)vsnprintf(line, sizeof line, format, args);
     va_end(args);
     trace_line("log: %s", line);
-    if (n->config.log_line) n->config.log_line(n->config.ctx, line);
+    if (n->config.log_line) n->config.log_line(n->config.ctx, level, line);
 }
 
 void node_fatal(struct node *n, const char *format, ...)

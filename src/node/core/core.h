@@ -239,7 +239,8 @@ static inline void node_equip(const struct node *n, uint32_t ticket, struct view
     v->events = n->ring.events;
     v->tells_reads = n->stale.wanted;
 }
-void node_log(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void node_log(struct node *n, enum log_level level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 void node_fatal(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Ends it too, and the next start goes on by itself. */
 void node_again(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -170,5 +170,5 @@ void peer_warn(struct peer *p, const char *text, const char *who)
     struct node *n = p->node;
     if (p->warned_at && n->now - p->warned_at < 10000 * MS) return;
     p->warned_at = n->now;
-    node_log(n, "node %u at %s: %s", p->id, who, text);
+    node_log(n, LOG_LEVEL_WARN, "node %u at %s: %s", p->id, who, text);
 }

@@ -63,7 +63,7 @@ void door_refuse(struct node *n, struct io_conn *c)
     wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_SECRET);
     if (n->now < n->door.warn_at) return;
     n->door.warn_at = n->now + WARN_EVERY;
-    node_log(n, "refused %s: " TEXT_SECRET, c->peer);
+    node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET, c->peer);
 }
 
 void door_free(struct node *n)

@@ -133,7 +133,7 @@ static bool look_at_nodes(struct driver *d)
         if (!r->id) continue;
         uint8_t next = state_next(d, r);
         if (next == r->state || asking) continue;
-        node_log(n, "node %u is %s (was %s)", i, ring_node_state_name(next),
+        node_log(n, LOG_LEVEL_INFO, "node %u is %s (was %s)", i, ring_node_state_name(next),
                  ring_node_state_name(r->state));
         ask(d, "STATE", (uint64_t[]){i, next}, 2);
         asking = true;

@@ -78,12 +78,13 @@ static void look_at_log(struct node *n)
     bool bad = others && h->write_us > SLOW_AT_US && h->write_us > SLOW_TIMES * others;
     if (!ailment_look(&h->slow, bad, n->now, SLOW_AFTER, WELL_AFTER)) return;
     if (h->slow.ill)
-        node_log(n,
+        node_log(n, LOG_LEVEL_WARN,
                  "the log device is slow: %llu us a write, others' take %llu; leaderships are "
                  "given away",
                  (unsigned long long)h->write_us, (unsigned long long)others);
     else
-        node_log(n, "the log device has been well for a minute: leaderships may come back");
+        node_log(n, LOG_LEVEL_INFO,
+                 "the log device has been well for a minute: leaderships may come back");
 }
 
 static void look_at_links(struct node *n)
@@ -99,20 +100,22 @@ static void look_at_links(struct node *n)
     if (!ailment_look(&h->cut, h->hears < most, n->now, CUT_AFTER, HEARS_AFTER)) return;
     n->state_at = 0; /* the others are told at once */
     if (h->cut.ill)
-        node_log(n,
+        node_log(n, LOG_LEVEL_WARN,
                  "only %llu other nodes are heard here, and %llu by another: the network is cut; "
                  "leaderships are given away",
                  (unsigned long long)h->hears, (unsigned long long)most);
     else
-        node_log(n, "as many nodes are heard here as by others: leaderships may come back");
+        node_log(n, LOG_LEVEL_INFO,
+                 "as many nodes are heard here as by others: leaderships may come back");
 }
 
 static void look_at_room(struct node *n)
 {
     struct health *h = &n->health;
     if (!ailment_look(&h->crowded, n->log_full, n->now, FULL_AFTER, ROOM_AFTER)) return;
-    node_log(n, h->crowded.ill ? "the disk is full: leaderships are given away to nodes with room"
-                               : "there has been room on the disk: leaderships may come back");
+    node_log(n, h->crowded.ill ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+             h->crowded.ill ? "the disk is full: leaderships are given away to nodes with room"
+                            : "there has been room on the disk: leaderships may come back");
 }
 
 /* It leads all the same: the others' clocks hold it (clock.h). */
@@ -122,13 +125,13 @@ static void look_at_clock(struct node *n)
     int64_t wrong_ms = clock_wrong_ms(&n->clock);
     if (!ailment_look(&h->wrong_time, wrong_ms != 0, n->now, CLOCK_AFTER, CLOCK_AFTER)) return;
     if (h->wrong_time.ill)
-        node_log(n,
+        node_log(n, LOG_LEVEL_WARN,
                  "this machine's clock is %lld s %s what most other nodes say: it is not gone by; "
                  "set it right",
                  (long long)(llabs(wrong_ms) + CLOCK_APART_MS) / 1000,
                  wrong_ms > 0 ? "ahead of" : "behind");
     else
-        node_log(n, "this machine's clock agrees with most other nodes'");
+        node_log(n, LOG_LEVEL_INFO, "this machine's clock agrees with most other nodes'");
 }
 
 void health_turn(struct node *n)

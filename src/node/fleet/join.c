@@ -43,7 +43,7 @@ static void again(struct joining *j, const char *why)
     j->dial_at = n->now + JOIN_RETRY;
     if (j->said_at && n->now < j->said_at + 5000 * MS) return;
     j->said_at = n->now;
-    node_log(n, "joining through %s: %s; it is tried again", j->through, why);
+    node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; it is tried again", j->through, why);
 }
 
 static bool is_final(const struct joining *j, struct bytes text)
@@ -84,7 +84,8 @@ static const char *joined(struct node *n, struct bytes payload)
     if (!error) error = identity_save(n->io, &id);
     if (error) return strerror(-error);
     n->identity = id;
-    node_log(n, "joined cluster %016llx as node %u", (unsigned long long)w.cluster, w.node);
+    node_log(n, LOG_LEVEL_INFO, "joined cluster %016llx as node %u", (unsigned long long)w.cluster,
+             w.node);
     node_identified(n);
     node_take_part(n);
     return NULL;

@@ -99,8 +99,8 @@ static void found_if_complete(struct node *n)
         node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
         return;
     }
-    node_log(n, "cluster of %u nodes founded; this is node %u", n->identity.node_count,
-             n->identity.node);
+    node_log(n, LOG_LEVEL_INFO, "cluster of %u nodes founded; this is node %u",
+             n->identity.node_count, n->identity.node);
     node_take_part(n);
 }
 
@@ -158,7 +158,8 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
                  "same --found list?",
                  (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
         wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
-        node_log(n, "refused %s: it is of another cluster (%016llx; this is %016llx)", c->peer,
+        node_log(n, LOG_LEVEL_WARN,
+                 "refused %s: it is of another cluster (%016llx; this is %016llx)", c->peer,
                  (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
         return NULL;
     }

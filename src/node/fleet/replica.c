@@ -137,7 +137,8 @@ static void born_done(void *ctx, int error)
     node_begin(n);
     g->bearing = false;
     if (error) {
-        node_log(n, "group %u: a replica cannot be made here: %s; its leader will ask again", g->id,
+        node_log(n, LOG_LEVEL_ERROR,
+                 "group %u: a replica cannot be made here: %s; its leader will ask again", g->id,
                  strerror(-error));
     } else {
         b->record.config = buf_bytes(&b->config);
@@ -272,7 +273,7 @@ void replica_born(void *ctx, struct shard *s, const struct shard_record *newborn
 void replica_drop(struct group *g)
 {
     if (g->dying) return;
-    node_log(g->node, "group %u: replica %u leaves this node", g->id, g->replica);
+    node_log(g->node, LOG_LEVEL_INFO, "group %u: replica %u leaves this node", g->id, g->replica);
     transfer_end(g);
     group_stop(g);
     pins_drop(g);

@@ -111,7 +111,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
     struct buf *out = error ? NULL : peer_out_large(n, s->node);
     if (error) {
         node_log(
-            n,
+            n, LOG_LEVEL_ERROR,
             "group %u: a snapshot for node %u cannot be read from the store; see INFO persistence",
             g->id, s->node);
         struct group_peer *gp = group_peer(g, s->node);
@@ -306,7 +306,7 @@ static void install_end(struct group *g)
 static void install_failed(struct installing *i, int error)
 {
     struct group *g = i->group;
-    node_log(g->node,
+    node_log(g->node, LOG_LEVEL_ERROR,
              "group %u: a snapshot from node %u cannot be installed: %s; it is tried again", g->id,
              i->from, strerror(-error));
     say_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_REFUSED, (struct bytes){0});

@@ -128,7 +128,7 @@ bool auth_check(struct client *c, struct bytes user, struct bytes password, stru
     become(c, u, !u->nopass);
     audit(c->node, c, "auth", NULL, 0);
     if (u == &c->node->access.rescuer)
-        node_log(c->node, "%s has come in as " USERS_RESCUE, c->conn->peer);
+        node_log(c->node, LOG_LEVEL_WARN, "%s has come in as " USERS_RESCUE, c->conn->peer);
     return true;
 }
 

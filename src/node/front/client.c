@@ -312,7 +312,7 @@ static void close_stuck(struct client *c)
 {
     struct node *n = c->node;
     struct io_conn *conn = c->conn;
-    node_log(n,
+    node_log(n, LOG_LEVEL_WARN,
              "client %llu at %s is closed: it has sent %zu MiB of requests behind replies that it "
              "does not read",
              (unsigned long long)c->id, conn->peer, conn->kept >> 20);
@@ -324,8 +324,8 @@ static void close_stuck(struct client *c)
 
 static void close_cut_off(struct client *c)
 {
-    node_log(c->node, "client %llu at %s is closed: %s", (unsigned long long)c->id, c->conn->peer,
-             c->cut_off);
+    node_log(c->node, LOG_LEVEL_WARN, "client %llu at %s is closed: %s", (unsigned long long)c->id,
+             c->conn->peer, c->cut_off);
     client_hang_up(c, false);
 }
 

@@ -31,7 +31,8 @@ static void log_line(void *ctx, enum script_log level, struct bytes text)
 {
     struct node *n = ctx;
     if (level >= SCRIPT_LOG_NOTICE)
-        node_log(n, "script: %.*s", (int)text.size, (const char *)text.data);
+        node_log(n, level == SCRIPT_LOG_WARNING ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "script: %.*s",
+                 (int)text.size, (const char *)text.data);
 }
 
 void script_init(struct node *n)

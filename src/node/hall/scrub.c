@@ -72,7 +72,7 @@ static void found_damage(struct scrub *s)
     uint16_t lo = be16_get(s->damage.lo.data), hi = be16_get(s->damage.hi.data);
     if (!s->mends) s->mend_at = n->now + SETTLE;
     s->mends = true;
-    node_log(n, "%s", s->damage.what);
+    node_log(n, LOG_LEVEL_ERROR, "%s", s->damage.what);
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (!g->px || g->dying || g->slot_lo > hi || g->slot_hi <= lo) continue;
@@ -117,13 +117,14 @@ static void mend_done(void *ctx)
     node_begin(n);
     s->busy = false;
     if (s->result < 0) {
-        node_log(n, "the store cannot let go of what is damaged: %s; it is tried again",
+        node_log(n, LOG_LEVEL_ERROR,
+                 "the store cannot let go of what is damaged: %s; it is tried again",
                  strerror(-s->result));
         return;
     }
     s->mends = false;
     if (s->result > 0) {
-        node_log(n, "the node starts again, without what is damaged in its store");
+        node_log(n, LOG_LEVEL_WARN, "the node starts again, without what is damaged in its store");
         n->restart_asked = true;
         return;
     }

@@ -77,8 +77,8 @@ static bool fits_frame(struct group *g, const struct paxos_message *m)
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < m->entry_count; i++) bytes += m->entries[i].size + 128;
     if (bytes + 1024 <= WIRE_FRAME_MAX) return true;
-    node_log(g->node, "group %u: a message of %llu bytes is too large to be sent", g->id,
-             (unsigned long long)bytes);
+    node_log(g->node, LOG_LEVEL_ERROR, "group %u: a message of %llu bytes is too large to be sent",
+             g->id, (unsigned long long)bytes);
     return false;
 }
 

@@ -177,7 +177,7 @@ void group_flush_done(void *ctx, struct shard *s, int error)
     node_begin(n);
     group_busy(g);
     if (error) {
-        node_log(n,
+        node_log(n, LOG_LEVEL_ERROR,
                  "group %u: flushing to the engine failed (%s); it is tried again, the log keeps "
                  "everything meanwhile",
                  g->id, strerror(-error));

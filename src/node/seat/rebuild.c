@@ -43,7 +43,7 @@ static void look_for_successor(struct group *g)
     bool lone = !has_successor(g);
     if (!lone) g->succeeded_at = g->node->now;
     if (lone && !g->lone)
-        node_log(g->node,
+        node_log(g->node, LOG_LEVEL_ERROR,
                  "group %u: %s, and no other replica could take over now: it stays as it is until "
                  "one can",
                  g->id, g->doubt_why);
@@ -67,7 +67,8 @@ static void doubt(struct group *g, enum group_doubt how, const char *why)
     g->doubt = (uint8_t)how;
     g->doubt_at = g->succeeded_at = n->now;
     g->doubt_why = mem_strdup(why);
-    node_log(n, "group %u: %s; the replica here is to be rebuilt from a peer", g->id, why);
+    node_log(n, LOG_LEVEL_WARN, "group %u: %s; the replica here is to be rebuilt from a peer",
+             g->id, why);
     if (how == GROUP_DOUBTED) look_for_successor(g);
     group_busy(g);
 }

@@ -296,7 +296,7 @@ static void own_answered(void *ctx, struct outcome got)
         o->node->jobs->look = true; /* asked again */
         owned_free(o);
     } else if (!owned_take(o, &row)) {
-        node_log(o->node,
+        node_log(o->node, LOG_LEVEL_ERROR,
                  "job %016" PRIx64 " is left alone: its rows are damaged, or of another version",
                  o->id);
     } else if (o->machine.snapshot) {
