@@ -303,13 +303,18 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
     s->stores ? store_items(s, from, count, out) : reply_items(s, from, count, out);
 }
 
+static bool is_sortable(uint8_t type)
+{
+    return type == OBJECT_NONE || type == OBJECT_LIST || type == OBJECT_SET || type == OBJECT_ZSET;
+}
+
 static void run(struct view *v, const struct cmd_args *a, bool may_store, struct reply *out)
 {
     struct sort s = {v->user ? command_find(a, NULL) : NULL, .view = v};
     struct collection c;
     struct object o;
     if (parse(&s, a, may_store, out) && object_get(v, a->v[1], &o) == OBJECT_OK) {
-        if (o.type == OBJECT_NONE || (collection_maps(o.type) && o.type != OBJECT_STREAM)) {
+        if (is_sortable(o.type)) {
             o.type ? collection_of(v, &o, &c) : collection_new(v, &o, OBJECT_LIST, &c);
             sort(&s, &c, out);
             collection_end(&c);

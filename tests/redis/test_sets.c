@@ -119,4 +119,19 @@ TEST(a_sort_follows_patterns)
     world_deinit(&w);
 }
 
+TEST(sort_rejects_hashes_strings_and_streams)
+{
+    WORLD(w);
+    EXPECT_RUN(&w, "hset small a b", "1");
+    world_add(&w, "hset large", "field or value ", 0, 2000);
+    EXPECT_RUN(&w, "set string a", "OK");
+    EXPECT_RUN(&w, "xadd stream 1-1 a b", "'1-1'");
+    EXPECT_RUN(&w, "sort_ro small", ERR_WRONGTYPE);
+    EXPECT_RUN(&w, "sort small store l", ERR_WRONGTYPE);
+    EXPECT_RUN(&w, "sort large alpha", ERR_WRONGTYPE);
+    EXPECT_RUN(&w, "sort string", ERR_WRONGTYPE);
+    EXPECT_RUN(&w, "sort stream", ERR_WRONGTYPE);
+    world_deinit(&w);
+}
+
 TEST_MAIN
