@@ -192,6 +192,8 @@ enum mutant {
     MUTANT_STALE_CUT = 218, /* they keep what they have though their node does not hear a leader */
     MUTANT_EXPIRED_LOCKED =
         219, /* a key is told to have expired that a transaction is about to keep */
+    /* overload */
+    MUTANT_WAKE_ALL = 258, /* every lock release retries every waiter */
     /* what is large */
     MUTANT_BULK_FIRST = 220,     /* small frames wait behind all of a large one */
     MUTANT_ROOM_ENDLESS = 221,   /* a leader sends replies for which nobody has room */

@@ -446,6 +446,40 @@ bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args 
     return !b.barred;
 }
 
+struct blocking {
+    const struct locks *locks;
+    enum lock_waiter waiter;
+    uint64_t start;
+    struct lock_wait found;
+};
+
+static void note_key(void *ctx, struct bytes key)
+{
+    struct blocking *b = ctx;
+    locks_note_wait(b->locks, key, b->waiter, b->start, &b->found);
+}
+
+static void note_item(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    if (mode != LOCK_GROUP) note_key(ctx, key);
+}
+
+struct lock_wait txn_blocking_key(const struct locks *l, const struct command *c,
+                                  const struct cmd_args *a)
+{
+    struct blocking b = {l, txn_mode(c) == LOCK_SHARED ? LOCK_WAITER_READ : LOCK_WAITER_WRITE};
+    if (c->fn == txn_lock) {
+        /* A transaction that holds locks here can be wounded, and must learn that promptly. */
+        if (locks_find(l, id_of(a)) || !locks_items_sound(a->v[9])) return b.found;
+        b.waiter = LOCK_WAITER_TXN;
+        b.start = txn_start(a);
+        locks_items(a->v[9], note_item, &b);
+    } else if (!(c->flags & CMD_SYSTEM) && c->spread == CMD_SPREAD_NONE) {
+        each_key(c, a, note_key, &b);
+    }
+    return b.found;
+}
+
 uint64_t txn_saw(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t saw)
 {
     if (c->fn != txn_lock && c->fn != txn_holds) return saw;

@@ -98,6 +98,10 @@ bool txn_row(const struct command *c, const struct cmd_args *a, struct buf *out)
 /* May the command be evaluated now, or must it wait for locks? A LOCK takes what it asks for. False
  * too where what it asks for is not in slots [slot_lo, slot_hi). */
 bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now);
+/* For a command that must wait for locks: returns the first key that blocks it (shard/locks.h), or
+ * {0} if the command waits for another reason and must be retried after every change. */
+struct lock_wait txn_blocking_key(const struct locks *l, const struct command *c,
+                                  const struct cmd_args *a);
 /* Appends the locks (shard/locks.h) that keep all writers from what a command of one group names.
  * They are exclusive even if it only reads: it deletes what has expired, and sharers that overlap
  * would let no writer in. */

@@ -341,6 +341,26 @@ bool locks_read_by(const struct locks *l, struct bytes key, int64_t ms)
     return false;
 }
 
+/* Compares hashes only: after a collision the waiter sleeps until the other key is released. */
+bool locks_still_block(const struct locks *l, const struct lock_wait *w)
+{
+    if (w->waiter == LOCK_WAITER_NONE || !l->held || MUTANT(MUTANT_WAKE_ALL)) return false;
+    const struct lock *k = *bucket_of(l, w->key_hash);
+    while (k && k->hash != w->key_hash) k = k->chain;
+    if (!k || k->mode == LOCK_SHARED) return false;
+    if (w->waiter == LOCK_WAITER_READ) return k->owner->firm;
+    if (w->waiter == LOCK_WAITER_WRITE) return true;
+    return k->owner->state != LOCK_OPEN || k->owner->start < w->start;
+}
+
+void locks_note_wait(const struct locks *l, struct bytes key, enum lock_waiter waiter,
+                     uint64_t start, struct lock_wait *w)
+{
+    if (w->waiter != LOCK_WAITER_NONE) return;
+    struct lock_wait candidate = {hash64(key, 0), start, (uint8_t)waiter};
+    if (locks_still_block(l, &candidate)) *w = candidate;
+}
+
 bool locks_firm_by(const struct locks *l, uint64_t at)
 {
     const struct lock_owner *o = l->first;

@@ -113,6 +113,21 @@ bool locks_bar(const struct locks *l, struct bytes key, enum lock_mode mode);
 /* Has somebody the key, or all, who may have read it at that time of the group, or before? */
 bool locks_read_by(const struct locks *l, struct bytes key, int64_t ms);
 
+/* A key that a request waits for because another owner holds it exclusively. While
+ * locks_still_block is true, retrying the request is certain to fail. Waits for any other reason
+ * (shared locks, LOCK_GROUP) are not recorded. {0} records nothing. */
+enum lock_waiter { LOCK_WAITER_NONE, LOCK_WAITER_READ, LOCK_WAITER_WRITE, LOCK_WAITER_TXN };
+struct lock_wait {
+    uint64_t key_hash;
+    uint64_t start; /* LOCK_WAITER_TXN: the age of the waiting transaction */
+    uint8_t waiter; /* enum lock_waiter; READ and WRITE are single-group commands */
+};
+/* Records the key in *w if it blocks this waiter now and *w is still empty. The waiter must not
+ * own locks in this table. */
+void locks_note_wait(const struct locks *l, struct bytes key, enum lock_waiter waiter,
+                     uint64_t start, struct lock_wait *w);
+bool locks_still_block(const struct locks *l, const struct lock_wait *w); /* O(1) */
+
 /* Is somebody firm who was so at that time? It ends soon, whoever is so later. */
 bool locks_firm_by(const struct locks *l, uint64_t at);
 

@@ -22,6 +22,8 @@ test('node_multi', executable('test_multi', 'test_multi.c', 'cluster.c', planted
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_txn', executable('test_txn', 'test_txn.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_overload', executable('test_overload', 'test_overload.c', 'cluster.c', planted, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_session', executable('test_session', 'test_session.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_readonly', executable('test_readonly', 'test_readonly.c', 'cluster.c', planted, include_directories: test_inc,

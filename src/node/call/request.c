@@ -439,6 +439,7 @@ static enum attempt waits_for(struct request *r, struct group *g, enum cause cau
 {
     r->cause = (uint8_t)cause;
     g->awaited |= r->cause;
+    g->node->stats.lock_conflicts += cause == CAUSE_LOCK;
     return ATTEMPT_WAITS;
 }
 
@@ -561,7 +562,8 @@ static enum ran run(struct request *r, struct group *g, bool brief)
                                 seat_writer(node, r->client ? r->client->id : r->origin_client),
                             .lengthy = r->lengthy,
                             .brief = brief,
-                            .made = made};
+                            .made = made,
+                            .wait = &r->lock_wait};
     ahead_tell(r, &o);
     buf_clear(&r->reply);
     enum ran ran = seat_run(g, r->command, &r->args, o, &r->reply, &r->hold);
@@ -601,6 +603,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return gives_way(r, g);
     bool locked = r->away && away_has_locks(r, g);
     r->barred = false;
+    r->lock_wait = (struct lock_wait){0};
     if (!group_begins(g) && !txn_answers_sealed(g, r->command))
         return waits_for(r, g, CAUSE_LEADER);
     if (seat_refuses_full(n, r->command, &r->args)) {
@@ -622,6 +625,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (r->writes && !group_can_write(g)) return waits_for(r, g, CAUSE_APPLIED);
     if (!locked && !txn_may_run(g, r->command, &r->args, r->came)) {
         r->barred = !txn_is(r->command);
+        r->lock_wait = txn_blocking_key(&g->locks, r->command, &r->args);
         return waits_for(r, g, CAUSE_LOCK);
     }
     (void)waits_for(r, g, r->wait_replicas ? CAUSE_REPLICAS : CAUSE_APPLIED);
@@ -815,6 +819,14 @@ static void request_try(struct request *r, struct group *g)
     if (leader && leader->out_ready) group_busy(g); /* the way there is full */
 }
 
+/* Returns true if a retry would only find the same key locked again. The first waiter that takes a
+ * released key thereby keeps the others asleep. */
+static bool is_still_locked_out(const struct request *r, const struct group *g)
+{
+    return r->cause == CAUSE_LOCK && !r->gone && !r->called_off &&
+           locks_still_block(&g->locks, &r->lock_wait);
+}
+
 void request_retry_group(struct group *g)
 {
     struct list *before = &g->waiting;
@@ -822,7 +834,7 @@ void request_retry_group(struct group *g)
     g->signalled = 0;
     for (struct list *l; (l = before->next) != &g->waiting;) {
         struct request *r = LIST_OF(l, struct request, link);
-        if (r->cause & (over | g->signalled)) request_try(r, g);
+        if (r->cause & (over | g->signalled) && !is_still_locked_out(r, g)) request_try(r, g);
         if (g->node->dead) return;
         if (before->next == l) before = l; /* else what came behind it has its place */
     }

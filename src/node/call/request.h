@@ -96,17 +96,18 @@ struct request {
     bool sleeping;           /* DEBUG SLEEP: done at the deadline */
     uint32_t wait_replicas;  /* WAIT: one more than must have wait_position on disk; 0: no WAIT */
     uint64_t wait_position;
-    bool wait_disks;           /* WAITAOF: the reply has two numbers */
-    bool traced;               /* TRACE: the reply is wrapped (trace.c) */
-    bool watching;             /* WATCH: the reply is kept (multi.c) */
-    bool selects;              /* EXEC: if it is done, its client is in */
-    uint8_t selected;          /* ... this database (multi.c) */
-    bool called_off;           /* LOCK: its transaction has ended meanwhile */
-    struct buf *report;        /* the asker's, who wants reply and report apart; else NULL */
-    uint64_t *upto;            /* `done` is told hold.upto here; or NULL */
-    struct timeline *timeline; /* at the leader */
-    bool barred;               /* it waits for keys that a transaction has locked */
-    bool keyed;                /* `slot` says where it belongs, whatever becomes of its group */
+    bool wait_disks;            /* WAITAOF: the reply has two numbers */
+    bool traced;                /* TRACE: the reply is wrapped (trace.c) */
+    bool watching;              /* WATCH: the reply is kept (multi.c) */
+    bool selects;               /* EXEC: if it is done, its client is in */
+    uint8_t selected;           /* ... this database (multi.c) */
+    bool called_off;            /* LOCK: its transaction has ended meanwhile */
+    struct buf *report;         /* the asker's, who wants reply and report apart; else NULL */
+    uint64_t *upto;             /* `done` is told hold.upto here; or NULL */
+    struct timeline *timeline;  /* at the leader */
+    bool barred;                /* it waits for keys that a transaction has locked */
+    struct lock_wait lock_wait; /* CAUSE_LOCK: it is not retried while this key blocks it */
+    bool keyed;                 /* `slot` says where it belongs, whatever becomes of its group */
     uint16_t slot;
     uint16_t slot_hi; /* of a child: it concerns the slots [slot, slot_hi); else 0 */
     uint64_t began;

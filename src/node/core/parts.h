@@ -70,8 +70,9 @@ struct node_stats {
     uint64_t denied[DENIED_AUTH + 1];
     uint64_t stuck; /* clients that were closed for reading nothing */
     uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
-    uint64_t cuts_made, cuts_void;                    /* coordinated here; void: attempts */
-    uint64_t hold_last_ns, hold_max_ns;               /* of groups led here, for cuts */
+    uint64_t lock_conflicts;            /* attempts, in groups led here, that found a key locked */
+    uint64_t cuts_made, cuts_void;      /* coordinated here; void: attempts */
+    uint64_t hold_last_ns, hold_max_ns; /* of groups led here, for cuts */
 };
 
 /* What concerns a group at rest and is no event of its own, of one other node. */

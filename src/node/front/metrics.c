@@ -46,6 +46,7 @@ static const struct metric {
     {"acl_access_denied_key", "redis_acl_access_denied_key_total"},
     {"transactions_over_groups", "synod_transactions_total"},
     {"transactions_aborted", "synod_transactions_aborted_total"},
+    {"lock_conflicts", "synod_lock_conflicts_total"},
     {"groups_here", "synod_replicas"},
     {"replicas_to_rebuild", "synod_replicas_to_rebuild"},
     {"groups_led", "synod_groups_led"},

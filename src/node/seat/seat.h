@@ -205,6 +205,7 @@ struct run_options {
     const struct made *made;        /* it is not evaluated, for it was; or NULL */
     struct content_ahead *ahead;    /* what is written of it already, or NULL; */
     const struct made_ahead *taken; /* ... of its effects */
+    struct lock_wait *wait; /* RAN_LOCKED: receives the key that stopped a script; or NULL */
 };
 enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                   struct run_options o, struct buf *out, struct hold *hold);
