@@ -641,4 +641,27 @@ TEST(what_was_never_chosen_cannot_be_fetched_from_below_a_snapshot)
     cluster_deinit(&c);
 }
 
+/* The leader refuses a command for the upper half and executes the next one, for the lower half.
+ * A node without a replica learns of the split only later, but must still resend the first. */
+TEST(pipelined_writes_meet_no_error_during_a_split)
+{
+    enum { NODES = 4, WRITES = 200 };
+    struct cluster c;
+    struct client *writer[NODES];
+    cluster_init(&c, NODES, 1, 3);
+    await_booted(&c);
+    for (uint32_t i = 0; i < NODES; i++) writer[i] = client_open(&c, i);
+    struct client *admin = client_open(&c, 0);
+
+    client_say(admin, "SYNOD GROUP SPLIT 0");
+    for (int ms = 0; ms < WRITES; ms++) {
+        for (int i = 0; i < NODES; i++) client_say(writer[i], "SET key%d v", ms);
+        cluster_run(&c, 1);
+    }
+
+    client_expect(admin, ":1\r\n");
+    for (int i = 0; i < NODES * WRITES; i++) client_expect(writer[i % NODES], "+OK\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

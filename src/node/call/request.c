@@ -619,7 +619,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (!group_has_slots_of(g, r)) {
         if (!r->origin)
             return waits_for(r, g, CAUSE_LEADER); /* for the map to say where it is now */
-        request_status(r, WIRE_NOT_DONE);
+        request_status(r, node_level(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
         return ATTEMPT_OVER;
     }
     if (r->writes && !group_can_write(g)) return waits_for(r, g, CAUSE_APPLIED);
@@ -766,6 +766,16 @@ static void group_is_gone(struct request *r)
         request_status(r, WIRE_NOT_DONE);
 }
 
+/* A later command of the same connection was executed in the request's group, so the request cannot
+ * be resent in order. If the leader refused it because of a split, the two commands belong to
+ * different groups, and the request waits until the local cluster map shows that. */
+static void was_overtaken(struct request *r, struct group *g)
+{
+    if (!r->moved) return request_status(r, WIRE_NOT_DONE);
+    (void)waits_for(r, g, CAUSE_LEADER);
+    group_busy(g);
+}
+
 /* One try at a waiting request. */
 static void request_try(struct request *r, struct group *g)
 {
@@ -780,6 +790,7 @@ static void request_try(struct request *r, struct group *g)
     }
     if (r->slot_hi && !r->origin) spread_narrow(r);
     if (r->keyed && !r->origin && g->node->slot_group[r->slot] != g->id) { /* it was split off */
+        r->moved = false;
         request_start(r, g->node->slot_group[r->slot]);
         return;
     }
@@ -795,10 +806,7 @@ static void request_try(struct request *r, struct group *g)
     if (asked->client && request_follows(asked->client, asked))
         return away_free(r), (void)waits_for(r, g, CAUSE_TURN); /* it may want my keys */
     if (r->parent) r->parent->begun = true;
-    if (r->client && r->sent && !regains_its_turn(r)) {
-        request_status(r, WIRE_NOT_DONE);
-        return;
-    }
+    if (r->client && r->sent && !regains_its_turn(r)) return was_overtaken(r, g);
     if (group_serves(g)) {
         bool unread = r->large || (r->client && !client_takes(r->client, r));
         if (unread && r->age) away_free(r); /* nobody else waits for a client */
@@ -998,6 +1006,7 @@ void request_replied(struct peer *p, const struct wire_reply *w)
     } else if (w->status == WIRE_FOREIGN) {
         went_abroad(r);
     } else {
+        r->moved = w->status == WIRE_MOVED;
         wait_again(r);
     }
 }

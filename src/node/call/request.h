@@ -37,6 +37,7 @@ struct request {
     bool unknown;  /* ... or that nobody knows; */
     bool given_up; /* either of them, for want of a leader or of its locks */
     bool doubt;    /* it has a token, and an earlier try of it may have been done */
+    bool moved;    /* the leader answered WIRE_MOVED, and the local map still names its group */
     bool mapped;   /* in node->requests_by_id */
     bool rests;    /* in node->resting */
     uint64_t id;

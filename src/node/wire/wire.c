@@ -484,5 +484,5 @@ bool wire_get_reply(struct reader *r, struct wire_reply *reply)
     reply->reply = reader_blob(r);
     reply->notices = reply->status & WITH_NOTICES ? reader_blob(r) : (struct bytes){0};
     reply->status &= WITH_NOTICES - 1;
-    return !r->bad && reply->status <= WIRE_LARGE;
+    return !r->bad && reply->status <= WIRE_MOVED;
 }

@@ -123,6 +123,7 @@ enum wire_status {
     WIRE_FOREIGN,  /* nothing was done: a script came to keys of other groups */
     WIRE_LARGE,    /* nothing was done yet: the reply is larger than the room for it. It takes so
                       much (`reply`: 8 bytes) */
+    WIRE_MOVED,    /* level 3: nothing was done, because the slot is not in this group any more */
 };
 
 struct wire_reply {
