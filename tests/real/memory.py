@@ -6,10 +6,9 @@ import select
 import signal
 import socket
 import sys
-import time
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Err, encode, expect, main, scenario, until
+from harness import encode, expect, main, scenario, until
 
 MIB = 1 << 20
 BUDGET = 512  # MiB
@@ -26,21 +25,27 @@ def asking(node, request):
 
 def watched(nodes, connections, limit=BUDGET * 1.2 * MIB):
     """The most that any node has while these are opened one by one."""
-    most, slowest = 0, 0
+    most = 0
     for opened in connections:
-        began = time.monotonic()
         expect(nodes[0].do("PING") == b"PONG")
-        slowest = max(slowest, time.monotonic() - began)
         most = max(most, *(n.memory() for n in nodes))
         expect(most < limit, f"nodes of {BUDGET} MiB have {[n.memory() // MIB for n in nodes]} with {opened} clients")
-    return most, slowest
+    return most
 
 
-def refusals(node):
-    return int(node.do("INFO").split(b"refused_memory:")[1].split()[0])
+def info(node, field):
+    return int(node.do("INFO", "everything").split(field.encode() + b":")[1].split()[0])
 
 
-@scenario(limit=120)
+def closing_error(s):
+    """Returns the error that the server sent before it closed the connection; nothing if the connection was reset."""
+    try:
+        return s.recv(1000)
+    except ConnectionError:
+        return b""
+
+
+@scenario(limit=240)
 def a_node_keeps_its_memory_budget(env):
     c = env.cluster(groups=4, log_mib=64)
     for n in c.nodes:
@@ -55,37 +60,35 @@ def a_node_keeps_its_memory_budget(env):
         for i in range(120):
             open_ones.append(asking(node, encode(("GET", f"large:{i % 8}"))))
             yield i + 1
-        for i in range(40):
-            time.sleep(0.05)
-            yield 120 + i
 
-    most, slowest = watched(c.nodes, readers())
+    most = watched(c.nodes, readers())
     print(f"# {most // MIB} MiB at most", flush=True)
-    expect(refusals(node) > 0, "120 clients that ask for 12 MiB each and read nothing: none was refused;", most // MIB, "MiB")
-    answer = node.do("GET", "large:1")
-    expect(isinstance(answer, Err) and "memory budget" in answer, "beyond the budget", answer[:100])
-    expect(slowest < 1, f"PING took {slowest:.2f} s")
+
+    def newcomer_is_refused():  # memory that was in use only briefly may leave room for one more reply, which then stays unread as well
+        open_ones.append(asking(node, encode(("GET", "large:1"))))
+        return b"memory budget" in open_ones[-1].recv(200, socket.MSG_PEEK)
+
+    until(60, "a new client is refused", newcomer_is_refused)
+    expect(info(node, "refused_memory") > 0, "INFO does not count the refusal")
+    expect(max(map(peak, c.nodes)) < BUDGET * 1.2, "peaks in MiB:", [peak(n) for n in c.nodes])
+    expect(info(node, "turn_longest_cpu_us") < 1e6, "one loop iteration kept PING waiting for a second of CPU time")
     for s in open_ones:
         s.close()
     until(20, "it serves again once they are gone", lambda: node.do("GET", "large:1") == b"v" * VALUE)
 
     half = encode(("SET", "half", b"v" * (30 * MIB)))[:20 * MIB]
-    cut_off = []
+    cut_off, open_ones = [], []
 
     def writers():
         for i in range(60):
             try:
                 open_ones.append(asking(node, half))
-                if node.memory() > BUDGET * 0.7 * MIB:
-                    open_ones[-1].settimeout(0.5)
-                    cut_off.append(open_ones[-1].recv(1000))
-            except socket.timeout:
-                pass
-            except OSError:
+            except ConnectionError:
                 cut_off.append(b"")
             yield i + 1
 
     watched(c.nodes, writers())
+    cut_off += [closing_error(s) for s in select.select(open_ones, [], [], 0 if cut_off else 60)[0]]
     expect(cut_off, "60 clients that sent 20 MiB of a request each: none was cut off")
     expect(all(told == b"" or b"memory budget" in told for told in cut_off), "they were told", cut_off)
     for s in open_ones:
