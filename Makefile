@@ -60,12 +60,14 @@ sim: program
 soak: program
 	$(SYNOD) sim --soak-hours $(SOAK_HOURS)
 
-# Builds the version before out of this repository's history.
-BEFORE = build/before-$(shell cut -c1-12 tests/before/commit)
+# Builds each version in tests/before/commit from this repository's history, and upgrades from it.
 upgrade-test: program
-	test -d $(BEFORE) || { git archive --prefix=$(BEFORE)/ $$(cat tests/before/commit) | tar -x; }
-	$(MAKE) -C $(BEFORE) program VARIANT=release
-	tests/real/upgrade.py $(SYNOD) --before $(BEFORE)/build/synod
+	set -e; for commit in $$(cut -c1-12 tests/before/commit); do \
+	    before=build/before-$$commit; \
+	    test -d $$before || git archive --prefix=$$before/ $$commit | tar -x; \
+	    $(MAKE) -C $$before program VARIANT=release; \
+	    tests/real/upgrade.py $(SYNOD) --before $$before/build/synod; \
+	done
 
 canary: all
 	tools/canary

@@ -24,8 +24,7 @@
 /* Versions live together by the cluster's level: what is new on the wire, in the log or on disk is
  * used only from the level on that brought it, which rises once every node says that it can, and
  * never falls. docs/FORMAT.md, "Levels", says what each has. */
-#define RING_LEVEL        3 /* the highest that this version knows */
-#define RING_LEVEL_BEFORE 0 /* ... and the version before */
+#define RING_LEVEL 3 /* the highest that this version knows */
 
 enum ring_node_state {
     RING_NODE_FREE,     /* no such node */

@@ -28,7 +28,7 @@ TEST(what_is_new_is_used_once_every_node_can_and_not_before)
     cluster_run(&c, 2000);
     cluster_kill(&c, 2); /* nobody knows as what it will come back */
     restart(&c, 0, false), restart(&c, 1, false);
-    assert_int_equal(level_at(&c, 0), RING_LEVEL_BEFORE);
+    assert_int_equal(level_at(&c, 0), 0);
     restart(&c, 2, true);
     struct client *k = client_open(&c, 0);
     client_say(
@@ -40,6 +40,16 @@ TEST(what_is_new_is_used_once_every_node_can_and_not_before)
     assert_int_equal(level_at(&c, 2), RING_LEVEL);
     client_says(k, "LMOVEM a b LEFT LEFT", "*-1\r\n");
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_holds_the_level_serves_at_the_level_that_the_cluster_has_reached)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 2000);
+    for (uint32_t i = 0; i < 3; i++) restart(&c, i, true);
+    client_says(client_open(&c, 2), "LMOVEM a a LEFT LEFT", "*-1\r\n");
     cluster_deinit(&c);
 }
 

@@ -4,6 +4,7 @@
 Alone it reads a data directory that the version before wrote (tests/before). With that version's program, as `make upgrade-test` runs it, a loaded
 cluster is upgraded node by node, taken back, and upgraded for good. `--only recorded` writes tests/before anew, when its commit has changed."""
 import os
+import re
 import signal
 import socket
 import sys
@@ -47,8 +48,10 @@ def read(node, *tags, samples=SAMPLES):
             expect(reply == right, tag, words, reply)
 
 
-def is_risen(node):
-    return node.do("LMOVEM", "none", "none", "LEFT", "LEFT") is None
+def level(node):
+    """Versions before level 1 do not report a level."""
+    found = re.search(rb"cluster_level:(\d+)", node.do("INFO"))
+    return int(found[1]) if found else 0
 
 
 def older(env, **words):
@@ -69,7 +72,7 @@ def files_and_the_log_of_the_version_before_are_read(env):
     done = tuple(c.ask(*tagged(words, tag)) for tag in ("logged", "flushed"))
     expect(set(done) <= {1, 2}, "a token is kept for a day; after that its request is done once more", done)
     read(n, "flushed", "logged", samples=lasting)
-    until(10, "the level rises", lambda: is_risen(n))
+    until(10, "the level rises", lambda: level(n) > 0)
     c.restart_all()
     read(n, "flushed", "logged", samples=lasting)
     expect(done == tuple(c.ask(*tagged(words, tag)) for tag in ("logged", "flushed")))
@@ -78,7 +81,7 @@ def files_and_the_log_of_the_version_before_are_read(env):
 @scenario(limit=300, backends=("epoll",))
 def a_loaded_cluster_is_upgraded_taken_back_and_upgraded_for_good(env):
     c = older(env).up()
-    old, tags = c.synod, []
+    old, old_level, tags = c.synod, level(c.any()), []
 
     def restart(n, *words):
         n.signal(signal.SIGTERM)
@@ -89,7 +92,7 @@ def a_loaded_cluster_is_upgraded_taken_back_and_upgraded_for_good(env):
         for c.synod, words in ((env.synod, ["--hold-level"]), (old, []), (env.synod, [])):
             for n in c.nodes:
                 load.grows(1000)
-                expect(not any(is_risen(other) for other in c.nodes), "the level rose too early")
+                expect(all(level(other) == old_level for other in c.nodes), "the level rose too early")
                 restart(n, *words)
                 c.wait_ready()
                 until(30, "it leads again", lambda n=n: any(g["leader"] == n.id for g in n.status()["groups"]) and c.at_rest())
@@ -97,15 +100,16 @@ def a_loaded_cluster_is_upgraded_taken_back_and_upgraded_for_good(env):
                 write(n, tags[-1])
                 for other in c.nodes:
                     read(other, *tags)
-        until(10, "the level rises", lambda: all(is_risen(n) for n in c.nodes))
+        until(10, "the level rises", lambda: all(level(n) > old_level for n in c.nodes))
     load.check(c.any())
     c.expect_equal_digests()
     print(f"# {load.count()} writes acknowledged; what else clients met: {load.replies}")
     c.synod = old
     restart(n)
     until(15, "the older version is told why it is refused", lambda: "upgraded beyond" in n.said())
+    n.kill()  # a version that knows levels has ended by itself
     c.synod = env.synod
-    restart(n)
+    n.start()
     read(c.wait_ready().nodes[-1], *tags)
 
 

@@ -212,9 +212,11 @@ static inline bool node_every(struct node *n, uint64_t *at, uint64_t period)
 }
 
 /* ---- core.c ---- */
+/* The highest level that this node offers to its peers. With --hold-level that is the cluster's
+ * present level, so the level cannot rise. */
 static inline uint8_t node_level_max(const struct node *n)
 {
-    return n->config.hold_level ? RING_LEVEL_BEFORE : RING_LEVEL;
+    return n->config.hold_level ? n->ring.level : RING_LEVEL;
 }
 /* The highest that all nodes can work at. `surely`: one that is not connected counts as of the
  * oldest version; else only one that has said so does. */

@@ -42,7 +42,7 @@ void ring_take(struct node *n, const struct ring_row *row)
     switch (row->type) {
     case RING_ROW_SETTINGS:
         if (n->ring_there && row->settings.epoch <= n->ring.epoch) return;
-        if (row->settings.level > node_level_max(n)) node_fatal(n, TEXT_LEVEL);
+        if (row->settings.level > RING_LEVEL) node_fatal(n, TEXT_LEVEL);
         if (n->started && n->ring.epoch && row->settings.level > n->ring.level)
             node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded: the cluster is at level %u",
                      row->settings.level);
