@@ -18,11 +18,12 @@ WERROR    ?= false
 SYNOD      = $(BUILD)/synod
 SEEDS     ?= 5000
 SOAK_HOURS ?= 8
+SOAK_MINUTES ?= 60
 FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program run test quick apps sim soak upgrade-test canary fuzz bench check format deb deb-test install clean deps help
+.PHONY: all program run test quick apps sim soak soak-real upgrade-test canary fuzz bench check format deb deb-test install clean deps help
 all: $(BUILD)/build.ninja
 	@ninja -C $(BUILD)
 	@ln -sfn src/cli/synod $(SYNOD)
@@ -59,6 +60,9 @@ sim: program
 
 soak: program
 	$(SYNOD) sim --soak-hours $(SOAK_HOURS)
+
+soak-real: program
+	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
 
 # Builds each version in tests/before/commit from this repository's history, and upgrades from it.
 upgrade-test: program

@@ -610,7 +610,7 @@ SCENARIOS = []
 
 
 def scenario(limit=60, backends=BACKENDS, needs_server=True):
-    """limit: seconds after which it has hung. A scenario without a server runs once."""
+    """limit: seconds after which it has hung, or None for no limit. A scenario without a server runs once."""
     def register(fn):
         SCENARIOS.append((fn, limit, backends if needs_server else ("",)))
         return fn
@@ -692,6 +692,7 @@ def options_parse(description):
     parser.add_argument("--io", choices=[*BACKENDS, "both"], default="both")
     parser.add_argument("--at-once", action="store_true", help="both backends at the same time")
     parser.add_argument("--long", action="store_true", help="longer versions, for make soak")
+    parser.add_argument("--minutes", type=float, help="the duration of soak.py")
     parser.add_argument("--only", help="scenarios whose name contains this")
     parser.add_argument("--keep", action="store_true", help="keep the directory of what failed")
     parser.add_argument("--seed", type=int, default=int(time.time()))
@@ -713,7 +714,7 @@ def run_scenario(fn, limit, options, io):
         print(f"skip {name}: {reason}", flush=True)
         return "skip"
     began, result, why = time.monotonic(), "ok", ""
-    signal.alarm(limit * (5 if options.long else 1))
+    signal.alarm((limit or 0) * (5 if options.long else 1))
     try:
         fn(env)
     except Skip as reason:
@@ -776,7 +777,7 @@ def main(description=None):
         if options.only and options.only not in fn.__name__:
             continue
         for io in wanted:
-            if io and io not in backends or not io and options.at_once and options.io != BACKENDS[0]:
+            if io in BACKENDS and io not in backends or not io and options.at_once and options.io != BACKENDS[0]:
                 continue
             if io == "uring" and forbidden:
                 print(f"skip {fn.__name__} (uring): io_uring does not work here: {forbidden}")

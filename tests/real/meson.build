@@ -45,6 +45,7 @@ if is_variable('synod')
     'scripts': [],
     'set_back': [],
     'snapshots': [],
+    'soak': [],
     'spark': [],
     'tls': ['--node-modules', meson.current_build_dir() / 'npm'],
     'transactions': [],
