@@ -20,8 +20,8 @@ static const char usage[] =
     "       synod cluster start N           start node N again\n\n";
 
 /* Options of the server's that `up` hands on. */
-static const char *const passed_names[] = {"replicas",  "io",   "read-mode", "redirect",
-                                           "log-level", "zone", "databases"};
+static const char *const passed_names[] = {"replicas",  "io",         "read-mode", "redirect",
+                                           "log-level", "log-format", "zone",      "databases"};
 enum { PASSED = sizeof passed_names / sizeof *passed_names };
 
 struct cluster_request {

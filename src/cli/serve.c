@@ -1,5 +1,6 @@
 /* Runs a node in the real world: host, engine, node, signals. */
 #include "cli/aside.h"
+#include "cli/cgroup.h"
 #include "cli/guard.h"
 #include "host/host.h"
 #include "node/node.h"
@@ -44,23 +45,32 @@ struct server {
     char log[4096]; /* the file that standard output was at the start; empty: none */
 };
 
-static void log_line(void *ctx, enum log_level level, const char *line)
+/* A process has one log. These are set once, before any thread starts. */
+static enum log_level log_level_least;
+static enum log_format log_format;
+
+/* May be called from any thread: one fwrite is never interleaved with another. */
+static void log_line(void *ctx, enum log_level level, const char *message)
 {
-    char stamp[32];
-    time_t now = time(NULL);
-    struct tm tm;
+    struct buf line = {0};
+    struct timespec now;
     (void)ctx;
-    (void)level;
-    strftime(stamp, sizeof stamp, "%Y-%m-%d %H:%M:%S", localtime_r(&now, &tm));
-    printf("%s %s\n", stamp, line);
+    if (level < log_level_least) return;
+    clock_gettime(CLOCK_REALTIME, &now);
+    logger_format(&line, log_format, (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000, level,
+                  message);
+    fwrite(line.data, 1, line.size, stdout);
     fflush(stdout);
+    buf_deinit(&line);
 }
 
 /* What was acknowledged is on disk; nothing that could be done now would make it safer. */
 static void fatal(void *ctx, const char *why)
 {
+    struct buf escaped = {0};
     log_line(ctx, LOG_LEVEL_ERROR, why);
-    fprintf(stderr, "synod: %s\n", why);
+    logger_escape(&escaped, why);
+    fprintf(stderr, "synod: %.*s\n", (int)escaped.size, (const char *)escaped.data);
     fflush(NULL);
     _exit(EXIT_FAILED);
 }
@@ -124,15 +134,21 @@ static uint64_t resident(void *ctx, uint64_t enough)
     return resident_now();
 }
 
-/* Half of what the machine, or its control group, has. */
-static uint64_t memory_default(void)
+/* Returns the budget in bytes: --memory, or half of the memory that the process may use. */
+static uint64_t memory_budget(const struct server_options *o)
 {
-    uint64_t all = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    unsigned long long limit;
-    FILE *f = fopen("/sys/fs/cgroup/memory.max", "r");
-    if (f && fscanf(f, "%llu", &limit) == 1 && limit < all) all = limit;
-    if (f) fclose(f);
-    return all / 2 > SERVER_MEMORY_MIN ? all / 2 : SERVER_MEMORY_MIN;
+    char line[256];
+    uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    uint64_t limit = cgroup_memory_limit("/proc/self");
+    uint64_t usable = limit < machine ? limit : machine;
+    uint64_t budget = usable / 2 > SERVER_MEMORY_MIN ? usable / 2 : SERVER_MEMORY_MIN;
+    if (o->memory) budget = o->memory;
+    snprintf(line, sizeof line, "the memory budget is %llu MiB; the %s has %llu MiB%s",
+             (unsigned long long)(budget >> 20), limit < machine ? "control group" : "machine",
+             (unsigned long long)(usable >> 20),
+             budget < usable ? "" : ", so the kernel may kill this process under load");
+    log_line(NULL, budget < usable ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, line);
+    return budget;
 }
 
 /* The log is standard output. Its file's name is remembered, for it may be moved away (logrotate).
@@ -237,7 +253,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     if (!s->host) return false;
     if (!o->restored && !aside_past(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
-    uint64_t memory = o->memory ? o->memory : memory_default();
+    uint64_t memory = memory_budget(o);
     snprintf(path, sizeof path, "%s/engine", o->data_dir);
     s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = path,
                                                                  .cache_bytes = cache_of(memory),
@@ -304,6 +320,8 @@ int server_run(const struct server_options *options)
     char error[512];
     struct sigaction act = {.sa_handler = on_signal};
 
+    log_level_least = options->log_level;
+    log_format = options->log_format;
     sigaction(SIGTERM, &act, NULL);
     sigaction(SIGINT, &act, NULL);
     sigaction(SIGHUP, &act, NULL);

@@ -11,7 +11,8 @@
 
 static const char *const io_words[] = {"auto", "uring", "epoll", NULL};
 static const char *const read_mode_words[] = {"lease", "quorum", NULL};
-static const char *const log_level_words[] = {"error", "warn", "info", "debug", NULL};
+static const char *const log_level_words[] = {"debug", "info", "warn", "error", NULL};
+static const char *const log_format_words[] = {"text", "json", NULL};
 static const char *const no_yes[] = {"no", "yes", NULL};
 static const char *const redirect_words[] = {"forward", "moved", NULL};
 
@@ -174,7 +175,7 @@ static void add_guard_options(struct buf *all, struct server_options *o, struct 
 
 struct tuning {
     uint64_t memory, log_segment, databases;
-    int io, read_mode, redirect, log_level;
+    int io, read_mode, redirect, log_level, log_format;
 };
 
 /* Appends the options of how a node works, whatever its place in the cluster. */
@@ -196,6 +197,8 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .help = "a key that is led elsewhere (forward)"},
         {"log-level", OPTION_CHOICE, &t->log_level, .words = log_level_words, .value = "L",
          .help = "error, warn, info or debug (info)"},
+        {"log-format", OPTION_CHOICE, &t->log_format, .words = log_format_words,
+         .value = "text|json", .help = "json writes one object per line (text)"},
         {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
          .help = "for tests: plant a fault in this node's disk"},
         {"config", OPTION_CONFIG, .value = "FILE", .help = "lines 'name value', by these names"},
@@ -210,7 +213,8 @@ static void tuning_settle(struct server_options *o, const struct tuning *t)
     o->log_segment = t->log_segment << 20;
     o->io = (enum server_io)t->io;
     o->read_mode = (enum server_read_mode)t->read_mode;
-    o->log_level = (enum server_log_level)t->log_level;
+    o->log_level = (enum log_level)t->log_level;
+    o->log_format = (enum log_format)t->log_format;
     o->redirect = t->redirect == 1;
 }
 
@@ -222,7 +226,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     struct tuning tuning = {.log_segment = 64,
                             .io = SERVER_IO_AUTO,
                             .read_mode = SERVER_READ_LEASE,
-                            .log_level = SERVER_LOG_INFO};
+                            .log_level = LOG_LEVEL_INFO};
     const char *found = NULL;
     struct tls_choices tls = {.prefers = 1};
     char announce[OPTION_ADDRESS_MAX] = "";

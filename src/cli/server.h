@@ -7,6 +7,7 @@
 #ifndef SYNOD_CLI_SERVER_H
 #define SYNOD_CLI_SERVER_H
 
+#include "cli/logger.h"
 #include "cli/options.h"
 #include "host/host.h"
 
@@ -14,7 +15,6 @@
 
 enum server_io { SERVER_IO_AUTO, SERVER_IO_URING, SERVER_IO_EPOLL };
 enum server_read_mode { SERVER_READ_LEASE, SERVER_READ_QUORUM };
-enum server_log_level { SERVER_LOG_ERROR, SERVER_LOG_WARN, SERVER_LOG_INFO, SERVER_LOG_DEBUG };
 
 extern const char *const server_certs_words[]; /* by enum host_certs; then NULL */
 
@@ -45,7 +45,8 @@ struct server_options {
     uint64_t memory;      /* bytes, the node's budget; 0: half of the machine's */
     enum server_io io;
     enum server_read_mode read_mode;
-    enum server_log_level log_level;
+    enum log_level log_level; /* less severe lines are not written */
+    enum log_format log_format;
     const char *fault; /* for tests: a fault of the host (host/host.h); NULL: none */
     const char *password, *secret_file, *other_secret_file, *users_file, *audit_file,
         *user;                          /* NULL: none */

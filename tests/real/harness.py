@@ -674,7 +674,10 @@ def uring_works(synod):
         p = subprocess.Popen([synod, "server", "--data", d, "--listen", f"127.0.0.1:{port}", "--io", "uring"], stdout=subprocess.PIPE,
                              stderr=subprocess.STDOUT, text=True, preexec_fn=die_with_parent)
         try:
-            line = p.stdout.readline()
+            line = ""
+            for line in p.stdout:
+                if "serves clients" in line:
+                    break
         finally:
             p.kill()
             p.wait()
