@@ -96,4 +96,22 @@ TEST(a_member_with_another_secret_gets_nothing_and_ends_nobody)
     cluster_deinit(&c);
 }
 
+TEST(the_body_of_an_http_request_is_not_executed)
+{
+    static const char *const heads[] = {"POST / HTTP/1.1", "PUT / HTTP/1.1\r\nHost: localhost",
+                                        "GET / HTTP/1.1\r\nAccept: */*\r\nhost:localhost"};
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *admin = client_open(&c, 0);
+    for (size_t i = 0; i < sizeof heads / sizeof *heads; i++) {
+        struct client *browser = client_open(&c, 0);
+        client_say(browser, "%s\r\n\r\nSET a 1", heads[i]);
+        cluster_run(&c, 100);
+        client_says(admin, "EXISTS a", ":0\r\n");
+        assert_null(browser->conn);
+    }
+    client_says(admin, "SET post host:\r\nPING", "+OK\r\n+PONG\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

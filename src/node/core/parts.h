@@ -3,6 +3,7 @@
 #define SYNOD_NODE_CORE_PARTS_H
 
 #include "node/core/peer.h"
+#include "base/rate_limit.h"
 #include "base/spans.h"
 #include "redis/users.h"
 #include "script/engine.h"
@@ -42,9 +43,10 @@ struct access { /* who may be a client (auth.c), and who looks on (audit.c) */
         uint64_t from;      /* hash of the address that a wrong password came from last */
         uint64_t until[32]; /* by hash of the name: when they are paid for */
     } guesser[ACCESS_GUESSERS];
-    uint64_t noted_until, left_out; /* of the audit's lines about strangers */
-    struct client *asker;           /* who is at the gate; NULL: a script */
-    struct refusal *refusals;       /* ACL LOG, the newest first */
+    struct rate_limit audit_rate; /* audit lines about unauthenticated clients */
+    struct rate_limit http_warning_rate;
+    struct client *asker;     /* who is at the gate; NULL: a script */
+    struct refusal *refusals; /* ACL LOG, the newest first */
     uint64_t refusal_id, refusals_max;
     struct list monitors;
 };

@@ -35,9 +35,9 @@ static struct buf line_begin(struct node *n, const struct client *c, const struc
 {
     struct buf line = {0};
     buf_printf(&line, "{\"ms\":%lld,\"event\":\"%s\"", (long long)n->wall_ms, event);
-    if (n->access.left_out)
-        buf_printf(&line, ",\"left_out\":%llu", (unsigned long long)n->access.left_out);
-    n->access.left_out = 0;
+    if (n->access.audit_rate.dropped)
+        buf_printf(&line, ",\"left_out\":%llu", (unsigned long long)n->access.audit_rate.dropped);
+    n->access.audit_rate.dropped = 0;
     if (c)
         buf_printf(&line, ",\"client\":%llu,\"from\":\"%s\"", (unsigned long long)c->id,
                    c->conn->peer);
@@ -61,10 +61,7 @@ static void line_end(const struct node *n, struct buf *take_line)
 /* Strangers must not fill the disk: ten lines a second, beyond a thousand. */
 static bool is_too_many(struct node *n)
 {
-    struct access *a = &n->access;
-    if (a->noted_until > n->now + 1000 * 100 * MS) return ++a->left_out;
-    a->noted_until = (a->noted_until > n->now ? a->noted_until : n->now) + 100 * MS;
-    return false;
+    return !rate_limit_admit(&n->access.audit_rate, n->now, 100 * MS, 1000);
 }
 
 void audit(struct node *n, const struct client *c, const char *event, const struct bytes *word,

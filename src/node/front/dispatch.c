@@ -138,6 +138,25 @@ static void carry_out(struct client *c, const struct command *cmd, const struct 
     }
 }
 
+/* Any web page can make a browser send an HTTP request to this port, and the lines of its body
+ * would run as inline commands. As in Redis, a POST or a Host header therefore closes the
+ * connection before the body is parsed. Returns true if it did. */
+static bool reject_http(struct client *c, const struct cmd_args *a, struct reply *out)
+{
+    struct node *n = c->node;
+    struct bytes word = a->v[0];
+    bool is_host = word.size >= 5 && bytes_equal_nocase(bytes_of(word.data, 5), "host:");
+    if (!is_host && !bytes_equal_nocase(word, "post")) return false;
+    if (rate_limit_admit(&n->access.http_warning_rate, n->now, 60000 * MS, 1))
+        node_log(n, LOG_LEVEL_WARN,
+                 "closed the connection from %s, which sent HTTP to the client port; this is a "
+                 "misconfigured monitor or an attack through a web browser",
+                 c->conn->peer);
+    reply_error(out, "ERR Protocol error: this port speaks RESP, not HTTP");
+    c->closing = true;
+    return true;
+}
+
 bool dispatch_command(struct client *c)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
@@ -151,7 +170,8 @@ bool dispatch_command(struct client *c)
 
     if (must_read_first(c)) return false;
     c->last_command = NULL;
-    if (!(exec && multi_ends_badly(c, &rest, &out)) && is_admitted(c, cmd, &a, &out))
+    bool rejected = cmd ? exec && multi_ends_badly(c, &rest, &out) : reject_http(c, &a, &out);
+    if (!rejected && is_admitted(c, cmd, &a, &out))
         how = is_fenced(c, inner, &rest) || is_held_back(c, inner, &rest)
                   ? SCRIPT_STALL
                   : script_resolve(c, inner, &rest);
