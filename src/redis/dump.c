@@ -226,7 +226,7 @@ static bool make(struct view *v, struct bytes key, struct bytes command, struct 
     r = reader_of(command);
     for (uint32_t i = 0; i < a.count; i++) a.v[i] = reader_blob(&r);
     const struct command *c = maker(&a);
-    if (!c || !c->fn || c->first < 1 || (uint32_t)c->first >= a.count) return false;
+    if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
     a.v[c->first] = key;
     c->fn(v, &a, &(struct reply){&said, 2});
     bool good = !v->missed && said.size && said.data[0] != '-';

@@ -236,8 +236,9 @@ static void put_verbatim(struct writer *w, struct bytes format, struct bytes tex
         reply_bulk(w->out, text);
         return;
     }
-    buf_printf(w->out->out, "=%zu\r\n%.3s:", text.size + 4,
-               format.size == 3 ? (const char *)format.data : "txt");
+    buf_printf(w->out->out, "=%zu\r\n", text.size + 4);
+    buf_append_bytes(w->out->out, format.size == 3 ? format : BYTES("txt"));
+    buf_u8(w->out->out, ':');
     buf_append_bytes(w->out->out, text);
     buf_append(w->out->out, "\r\n", 2);
 }

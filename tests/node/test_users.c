@@ -305,4 +305,42 @@ TEST(a_user_has_no_more_bytes_in_flight_than_it_may)
     cluster_deinit(&c);
 }
 
+TEST(clients_cannot_send_the_forms_that_nodes_send_each_other)
+{
+    static const char name[] = "\"f\\n#!lua name=x\\nredis.register_function{function_name='f', "
+                               "callback=function() return 42 end, flags={'no-writes'}}\"";
+    static const char *const calls[] = {"FCALL", "FCALL_RO", "IDEMPOTENT t FCALL"};
+    struct cluster c;
+    (void)with_ann(&c, "~* +@all");
+    struct client *k = ann(&c, 1);
+    for (size_t i = 0; i < sizeof calls / sizeof *calls; i++) {
+        client_say(k, "%s %s 1 a", calls[i], name);
+        client_expect(k, "-ERR Function not found\r\n");
+    }
+    client_say(k, "MULTI\r\nFCALL %s 0\r\nEXEC\r\nBEGIN\r\nFCALL %s 0\r\nROLLBACK", name, name);
+    client_expect(k, OK QUEUED "*1\r\n-ERR Function not found\r\n" OK
+                               "-ERR Function not found\r\n" OK);
+    client_says(k, "SCRIPT EXISTS +", "*1\r\n:0\r\n");
+    begins(k, "TRACE IDEMPOTENT t FCALL f 1 a", "-ERR TRACE follows");
+    begins(k, "IDEMPOTENT t TRACE FCALL f 1 a", "-ERR IDEMPOTENT is for");
+    begins(k, "EVAL \"redis.call('fcall', 'f', 0)\" 0", "-ERR This Redis command is not allowed");
+    begins(k, "EVAL \"redis.call('restore', 'r', 0, 'x')\" 0",
+           "-ERR This Redis command is not allowed");
+    begins(k, "SYNOD ONCE t INCR a", "-ERR unknown subcommand");
+    cluster_deinit(&c);
+}
+
+TEST(a_script_cannot_break_the_framing_of_its_reply)
+{
+    static const char expected[] = "=5\r\na\0b:x\r\n+PONG\r\n";
+    struct cluster c;
+    struct client *k = with_ann(&c, "");
+    begins(k, "HELLO 3", "%");
+    client_say(
+        k, "EVAL \"return {verbatim_string={format=ARGV[1], string='x'}}\" 0 \"a\\x00b\"\r\nPING");
+    client_await(k, sizeof expected - 1);
+    assert_memory_equal(k->got.data, expected, sizeof expected - 1);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

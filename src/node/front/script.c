@@ -184,7 +184,13 @@ static enum script_resolved resolve_function(struct client *c, struct bytes *nam
         ask_for_functions(n);
         return SCRIPT_STALL;
     }
-    if (!found) return SCRIPT_GO; /* which says so */
+    if (!found) {
+        /* The leader runs the text after a line feed as the library's code (redis/script.h), so
+         * none may come from the client. Without one it answers "Function not found". */
+        const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
+        if (line_feed) name->size = (size_t)(line_feed - name->data);
+        return SCRIPT_GO;
+    }
     buf_clear(&s->text);
     script_put_function(&s->text, found->function, found->code);
     *name = buf_bytes(&s->text);
