@@ -177,6 +177,9 @@ def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
                 ("ACL", "SETUSER", ">sesame6"), ("ACL", "SETUSER", "bob", "nosesame"), ("ACL", "DRYRUN", "bob", "AUTH", "sesame7"),
                 ("AUTH", "sesame5", "sesame5"), ("HELLO", 2, "AUTH", "admin", "sesame1")])
     entered(n, "app", "sesame2").pipeline([("SET", b'a"\n\xff', "value"), ("EVAL", CALL, 0, "INCR", "a2"), ("GET", "a"), ("GET", "b")])
+    recorded = [["JOB", "RUN", "COUNT"], ["JOB", "SUBMIT", "j", "MAP", "COUNT"], ["SCRIPT", "FLUSH"],
+                *(["JOB", verb, "j"] for verb in ("RESULT", "LOG", "CANCEL", "FORGET"))]
+    k.pipeline([*recorded, ("JOB", "STATUS", "j")])
     k.do("ECHO", "end")
     seen = [monitor.reply()]
     while b'"end"' not in seen[-1]:
@@ -186,6 +189,7 @@ def the_audit_has_who_did_what_and_no_password_is_kept_anywhere(env):
     for line in (("start", None, []), ("connect", "", []), ("auth", "app", []), ("admin", "admin", ["ACL", "SETUSER", "bob", "(redacted)", "+get"]),
                  ("write", "app", ["SET", 'a"\n\xff']), ("write", "app", ["INCR", "a2"]), ("denied", "app", ["app", "key", "b"])):
         expect(line in lines, line, lines)
+    expect([what for event, _, what in lines if event == "admin" and what[0] in ("JOB", "SCRIPT")] == recorded, lines)
     expect(fields(k.do("ACL", "LOG")[0])["object"] == b"b" and not any(event == "read" for event, _, _ in lines))
     expect("sesame" not in repr([seen, lines, n.said(), k.pipeline([("SLOWLOG", "GET", -1), ("ACL", "LOG"), ("ACL", "LIST"), ("CONFIG", "GET", "*")])]))
     n.kill()

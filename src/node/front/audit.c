@@ -74,13 +74,24 @@ void audit(struct node *n, const struct client *c, const char *event, const stru
     line_end(n, &line);
 }
 
+/* Returns true for commands that are recorded for every user, with all their arguments. */
+static bool is_administrative(const struct command *cmd)
+{
+    static const char *const job_commands[] = {"submit", "run",    "result",
+                                               "log",    "cancel", "forget"};
+    bool is_job = cmd->parent && strcmp(cmd->parent, "job") == 0;
+    for (size_t i = 0; is_job && i < sizeof job_commands / sizeof *job_commands; i++)
+        if (strcmp(cmd->name, job_commands[i]) == 0) return true;
+    return cmd->flags & CMD_ADMIN || (cmd->flags & CMD_WRITE && cmd->flags & CMD_LIBRARY) ||
+           cmd->kind == CMD_IS_SCRIPT_FLUSH || needs_of_all(cmd);
+}
+
 /* What concerns the server or all keys, in full; of commands on keys, by rule, never the values. */
 static void record(struct node *n, const struct client *c, const struct user *u, uint8_t db,
                    const struct command *cmd, const struct cmd_args *a)
 {
     bool writes = cmd->flags & CMD_WRITE;
-    bool whole =
-        cmd->flags & CMD_ADMIN || (writes && cmd->flags & CMD_LIBRARY) || needs_of_all(cmd);
+    bool whole = is_administrative(cmd);
     unsigned does = cmd->flags & CMD_SCRIPT ? NEED_BOTH : writes ? NEED_WRITE : NEED_READ;
     if (!whole && !(u->audit & does && (cmd->first || cmd->flags & CMD_WALK))) return;
     struct buf line = line_begin(n, c, u, db, whole ? "admin" : writes ? "write" : "read");
