@@ -122,8 +122,9 @@ TEST(modes_and_rights_say_what_is_told)
     (void)begin(&c);
     struct client *in = tracker(&c, 0, "OPTIN"),
                   *all = tracker(&c, 1, "BCAST PREFIX a PREFIX b NOLOOP"),
-                  *ann = tracker(&c, 2, "BCAST");
-    does(in, "ACL SETUSER ann on nopass +@all ~b"), does(ann, "AUTH ann x");
+                  *ann = client_open(&c, 2);
+    does(in, "ACL SETUSER ann on nopass +@all ~b"), does(ann, "HELLO 3 AUTH ann x");
+    does(ann, "CLIENT TRACKING ON BCAST");
     client_says(in, "CLIENT CACHING YES\r\nMULTI\r\nGET b\r\nEXEC\r\nGET a",
                 OK OK QUEUED "*1\r\n_\r\n_\r\n");
     does(all, "SET a 1"), does(in, "SET c 1"), does(in, "SET b 1");

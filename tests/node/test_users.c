@@ -343,4 +343,58 @@ TEST(a_script_cannot_break_the_framing_of_its_reply)
     cluster_deinit(&c);
 }
 
+TEST(a_connection_that_loses_a_right_receives_no_more_pushes)
+{
+    static const struct {
+        const char *user, *request, *change;
+    } cases[] = {
+        {"default", "CLIENT TRACKING ON BCAST", "CONFIG SET requirepass x"},
+        {"default", "SUBSCRIBE c", "CONFIG SET requirepass x"},
+        {"default", "MONITOR", "CONFIG SET requirepass x"},
+        {"ann", "CLIENT TRACKING ON BCAST", "ACL SETUSER ann db=0"},
+        {"ann", "CLIENT TRACKING ON BCAST", "ACL SETUSER ann -client"},
+        {"ann", "CLIENT TRACKING ON\r\nGET a", "ACL SETUSER ann resetkeys"},
+        {"ann", "SUBSCRIBE c", "ACL SETUSER ann -subscribe"},
+        {"ann", "PSUBSCRIBE *", "ACL SETUSER ann -@pubsub"},
+        {"ann", "MONITOR", "ACL SETUSER ann -monitor"},
+    };
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *admin = client_open(&c, 0);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        client_says(admin,
+                    "ACL SETUSER default nopass\r\nACL SETUSER ann reset on nopass ~* &* +@all",
+                    OK OK);
+        struct client *k = client_open(&c, 0);
+        client_say(k, "HELLO 3 AUTH %s x\r\n%s", cases[i].user, cases[i].request);
+        cluster_run(&c, 50);
+        client_says(admin, "ACL SETUSER unrelated on", OK);
+        assert_non_null(k->conn);
+        client_says(admin, cases[i].change, OK);
+        cluster_run(&c, 50);
+        if (k->conn) fail_msg("%s survives %s", cases[i].request, cases[i].change);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(tracking_reaches_neither_another_user_nor_an_unauthenticated_connection)
+{
+    struct cluster c;
+    struct buf id = {0};
+    struct client *admin = with_ann(&c, "+@all"), *target = client_open(&c, 0);
+    begins(target, "HELLO 3", "%");
+    client_say(target, "CLIENT ID");
+    struct bytes reply = client_reply(target, &id);
+    client_says(admin, "CONFIG SET requirepass x", OK);
+    client_say(admin, "CLIENT TRACKING ON BCAST REDIRECT %.*s", (int)reply.size - 3,
+               reply.data + 1);
+    client_expect(admin, OK);
+    client_says(admin, "SET a 2", OK);
+    cluster_run(&c, 50);
+    assert_int_equal(target->got.size, 0);
+    begins(admin, "AUTH ann pw", "-ERR a connection that");
+    buf_deinit(&id);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

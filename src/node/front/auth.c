@@ -123,8 +123,10 @@ bool auth_check(struct client *c, struct bytes user, struct bytes password, stru
     if ((u != c->user || c->stranger) && is_full(u))
         return reply_error(out, "ERR max number of clients reached for this user (its maxclients)"),
                false;
-    if (u != c->user && (c->listener || !list_empty(&c->monitor)))
-        return reply_error(out, "ERR who listens cannot become another user: RESET first"), false;
+    if (u != c->user && (c->listener || c->tracker || !list_empty(&c->monitor)))
+        return reply_error(out, "ERR a connection that subscribes, tracks keys or monitors cannot "
+                                "change its user; send RESET first"),
+               false;
     become(c, u, !u->nopass);
     audit(c->node, c, "auth", NULL, 0);
     if (u == &c->node->access.rescuer)
@@ -153,19 +155,32 @@ const char *auth_refusal(const struct node *n, const struct io_conn *conn)
 
 /* ---- other users ---- */
 
-/* May it go on with what it has begun? */
+/* Returns true if user `u` could make all of the client's subscriptions now. */
+static bool may_keep_subscriptions(const struct client *c, const struct user *u)
+{
+    static const char *const names[TOPIC_KINDS] = {[TOPIC_CHANNEL] = "subscribe",
+                                                   [TOPIC_SHARD] = "ssubscribe",
+                                                   [TOPIC_PATTERN] = "psubscribe"};
+    for (uint8_t kind = 0; kind < TOPIC_KINDS; kind++) {
+        const struct command *cmd = command_named(names[kind]);
+        const struct list *all = &c->listener->subscriptions[kind];
+        for (struct list *l = all->next; l != all; l = l->next) {
+            const struct topic *t = LIST_OF(l, struct subscription, of_listener)->topic;
+            struct bytes words[] = {bytes_str(names[kind]), t->name};
+            if (user_judge(u, cmd, &(struct cmd_args){words, 2}, c->db).kind) return false;
+        }
+    }
+    return true;
+}
+
+/* Returns true if the connection may stay open after the users have changed. An open transaction
+ * and key tracking depend on earlier checks that cannot be repeated, so any change ends them. */
 static bool may_stay(const struct client *c, const struct user *was)
 {
     const struct user *u = c->stranger ? &c->user->among->nobody : c->user;
     const struct request *r = c->barrier;
-    if (c->session && !u->almighty && !user_same_rights(u, was)) return false;
-    for (uint8_t kind = 0; c->listener && kind < TOPIC_KINDS; kind++) {
-        const struct list *all = &c->listener->subscriptions[kind];
-        for (struct list *l = all->next; l != all; l = l->next)
-            if (!user_may_listen(u, LIST_OF(l, struct subscription, of_listener)->topic->name,
-                                 kind == TOPIC_PATTERN))
-                return false;
-    }
+    if ((c->session || c->tracker) && !u->almighty && !user_same_rights(u, was)) return false;
+    if (c->listener && !may_keep_subscriptions(c, u)) return false;
     if (r && r->command->awaits && user_judge(u, r->command, &r->args, r->db).kind) return false;
     return list_empty(&c->monitor) ||
            !user_judge(u, command_named("monitor"), &(struct cmd_args){0}, c->db).kind;

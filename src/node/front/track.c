@@ -48,7 +48,7 @@ static void tell(struct tracker *t)
         buf_append_bytes(&text, buf_bytes(&t->batch));
     }
     bool listens = to->version == 3 || (to->listener && t->redirect && !t->broken);
-    if (listens && to->user == t->client->user) client_give(to, buf_bytes(&text));
+    if (listens && to->user == t->client->user && !to->stranger) client_give(to, buf_bytes(&text));
     buf_deinit(&text), buf_deinit(&t->batch);
     t->batched = 0;
 }
