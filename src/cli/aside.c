@@ -36,7 +36,7 @@ static int copy_identity(int from, int to)
 {
     static char bytes[1 << 16];
     int in = openat(from, IDENTITY, O_RDONLY | O_CLOEXEC),
-        out = openat(to, IDENTITY, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+        out = openat(to, IDENTITY, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     ssize_t size = in < 0 ? -1 : read(in, bytes, sizeof bytes);
     bool good = out >= 0 && size >= 0 && write(out, bytes, (size_t)size) == size && !fsync(out);
     int failed = good ? 0 : -errno;
@@ -49,7 +49,7 @@ static int set_aside(const char *dir, const char *name)
 {
     int from = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), to = -1, failed = 0;
     if (from < 0) return -errno;
-    if (mkdirat(from, name, 0755) != 0 && errno != EEXIST) failed = -errno;
+    if (mkdirat(from, name, 0700) != 0 && errno != EEXIST) failed = -errno;
     if (!failed) to = openat(from, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (!failed && to < 0) failed = -errno;
     if (!failed) failed = copy_identity(from, to);

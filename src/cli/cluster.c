@@ -112,7 +112,7 @@ int cluster_open(struct cluster *c, const char *dir, bool *found)
 int cluster_create(struct cluster *c)
 {
     char whole[4096 + 1];
-    if (mkdir(c->dir, 0755) < 0 && errno != EEXIST)
+    if (mkdir(c->dir, 0700) < 0 && errno != EEXIST)
         return cli_fail("cannot make %s: %s", c->dir, strerror(errno));
     if (!realpath(c->dir, whole)) return cli_fail("cannot enter %s: %s", c->dir, strerror(errno));
     if (strlen(whole) >= CLUSTER_DIR_MAX) return cli_fail("the path %s is too long", whole);
@@ -282,7 +282,7 @@ int cluster_start(const struct cluster *c, unsigned n)
     unsigned via = join_via(c, n);
 
     node_path(c, n, ".log", path);
-    int log = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
+    int log = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (log < 0) return cli_fail("cannot write %s: %s", path, strerror(errno));
     struct args a;
     args_of_node(c, n, via, &a);

@@ -54,7 +54,8 @@ bool dump_file_open(struct dump_file *f, const char *path)
         return false;
     }
     (void)snprintf(f->part, sizeof f->part, "%s.part", path);
-    f->fd = open(f->part, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    (void)unlink(f->part); /* an existing file would keep its mode, or be a symbolic link */
+    f->fd = open(f->part, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (f->fd < 0) return failed(f, "create");
     buf_printf(&f->out, "REDIS%04u", f->version);
     put_about(&f->out, "synod-ver", SYNOD_VERSION);

@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 struct command {
     const char *name;
@@ -72,6 +73,8 @@ int main(int argc, char **argv)
         return nursery_main(); /* a node's own; not for people */
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) name = "help";
     if (strcmp(name, "--version") == 0 || strcmp(name, "-v") == 0) name = "version";
+    /* Files hold data and password hashes. RocksDB and fopen take their modes from the umask. */
+    umask(S_IRWXG | S_IRWXO);
     signal(SIGPIPE, SIG_IGN); /* a closed connection is an error of that connection */
 
     for (size_t i = 0; i < COMMANDS; i++) {

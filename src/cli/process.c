@@ -109,7 +109,7 @@ int process_file_write(const char *path, const struct process *p)
     char draft[4096], text[64];
     if ((size_t)snprintf(draft, sizeof draft, "%s.new", path) >= sizeof draft) return -ENAMETOOLONG;
     int size = snprintf(text, sizeof text, "%d %llu\n", (int)p->pid, (unsigned long long)p->start);
-    int fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    int fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) return -errno;
     int error = write(fd, text, (size_t)size) == size ? 0 : -EIO;
     close(fd);

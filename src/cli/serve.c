@@ -168,7 +168,7 @@ static void log_reopen(struct server *s)
 {
     struct stat out, err;
     reopen_asked = 0;
-    int file = *s->log ? open(s->log, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0644) : -1;
+    int file = *s->log ? open(s->log, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
     if (file < 0) {
         log_line(NULL, LOG_LEVEL_WARN,
                  *s->log ? "SIGHUP: the log cannot be opened again, and goes on as it was"

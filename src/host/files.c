@@ -40,7 +40,7 @@ static int files_make_dir(const char *path)
     for (size_t i = 1; i <= size; i++) {
         if (part[i] != '/' && part[i] != 0) continue;
         part[i] = 0;
-        if (mkdir(part, 0755) == 0) {
+        if (mkdir(part, 0700) == 0) {
             char *slash = strrchr(part, '/');
             char kept = slash ? slash[1] : 0;
             if (slash) slash[1] = 0; /* "/a/b" -> "/a/" */
@@ -58,7 +58,7 @@ static int files_make_dir(const char *path)
 static int files_lock(struct host *h, const char *dir, char *error, size_t error_size)
 {
     char pid[32] = "";
-    h->lock_fd = openat(h->dir_fd, FILES_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
+    h->lock_fd = openat(h->dir_fd, FILES_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (h->lock_fd < 0) {
         int failed = -errno;
         (void)snprintf(error, error_size, "cannot write in data directory '%s': %s", dir,
@@ -138,6 +138,24 @@ static void files_free_names(char **names, size_t count)
     mem_free(names);
 }
 
+/* Closes an existing data directory to other accounts, which also protects the world-readable files
+ * that earlier versions created. A sticky directory such as /tmp is shared on purpose and is left
+ * alone. A failure is only a warning, because new files are private in any case. */
+static void files_make_private(struct host *h, const char *dir)
+{
+    struct stat st;
+    if (fstat(h->dir_fd, &st) != 0 || !(st.st_mode & (S_IRWXG | S_IRWXO))) return;
+    unsigned mode = st.st_mode & 07777;
+    if (!(mode & S_ISVTX) && fchmod(h->dir_fd, mode & ~(unsigned)(S_IRWXG | S_IRWXO)) == 0)
+        host_log(h, LOG_LEVEL_INFO,
+                 "data directory '%s' had mode %04o; only its owner has access now", dir, mode);
+    else
+        host_log(h, LOG_LEVEL_WARN,
+                 "data directory '%s' has mode %04o and stays open to other accounts; use a "
+                 "directory that this user owns, with mode 0700",
+                 dir, mode);
+}
+
 int files_start(struct host *h, const char *dir, char *error, size_t error_size)
 {
     char **names;
@@ -154,6 +172,7 @@ int files_start(struct host *h, const char *dir, char *error, size_t error_size)
     }
     failed = files_lock(h, dir, error, error_size);
     if (failed) return failed;
+    files_make_private(h, dir);
 
     failed = files_collect(h, FILES_NEW, &names, &count);
     if (failed)
@@ -211,8 +230,8 @@ static int files_create(struct host *h, const char *name, uint64_t size)
     char fresh[FILES_NAME_MAX + 64];
     const int flags = O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC;
     (void)snprintf(fresh, sizeof fresh, FILES_NEW "%s-%lx", name, (unsigned long)pthread_self());
-    int fd = openat(h->dir_fd, fresh, flags | (size % IO_BLOCK ? 0 : O_DIRECT), 0644);
-    if (fd < 0 && errno == EINVAL) fd = openat(h->dir_fd, fresh, flags, 0644);
+    int fd = openat(h->dir_fd, fresh, flags | (size % IO_BLOCK ? 0 : O_DIRECT), 0600);
+    if (fd < 0 && errno == EINVAL) fd = openat(h->dir_fd, fresh, flags, 0600);
     if (fd < 0) return -errno;
     int failed = files_fill_with_zeros(fd, size);
     close(fd);

@@ -401,7 +401,7 @@ static void reserve_make(const struct engine_rocks *r)
     struct stat st;
     reserve_name(r, &name);
     if (stat((const char *)name.data, &st) != 0 && room_at(r->path) >= 4ull * RESERVE_BYTES) {
-        int fd = open((const char *)name.data, O_RDWR | O_CREAT | O_CLOEXEC, 0666);
+        int fd = open((const char *)name.data, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
         if (fd >= 0 && fallocate(fd, 0, 0, RESERVE_BYTES) != 0)
             (void)unlink((const char *)name.data);
         if (fd >= 0) (void)close(fd);
@@ -816,7 +816,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
 /* Creates a directory, durably, unless it exists. 0 or -errno. */
 static int dir_make(const char *path)
 {
-    if (mkdir(path, 0777) != 0) return errno == EEXIST ? 0 : -errno;
+    if (mkdir(path, 0700) != 0) return errno == EEXIST ? 0 : -errno;
     struct buf parent = {0};
     const char *slash = strrchr(path, '/');
     if (slash == path)

@@ -84,7 +84,7 @@ static int file_write(const char *path, struct bytes bytes)
     struct buf new = {0}, name = {0};
     path_in(&new, path, "mend.new");
     path_in(&name, path, "mend");
-    int error = 0, fd = open((char *)new.data, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+    int error = 0, fd = open((char *)new.data, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) error = -errno;
     for (size_t at = 0; !error && at < bytes.size;) {
         ssize_t n = write(fd, bytes.data + at, bytes.size - at);

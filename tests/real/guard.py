@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Who is let in: passwords, the nodes' secret, protected mode.  guard.py SYNOD"""
 import os
+import pathlib
 import socket
 import sys
 
@@ -21,6 +22,26 @@ def a_password_is_asked_of_clients_and_of_the_program_itself(env):
     refused(["env", "SYNOD_PASSWORD=shut", *words], "WRONGPASS")
     run(["env", "SYNOD_PASSWORD=open sesame", env.synod, "export", os.path.join(env.dir, "all.rdb"), *words[2:]], check=True)
     expect("sesame" not in n.said(), n.said())
+
+
+@scenario(backends=("epoll",))
+def other_accounts_can_read_neither_data_nor_exports(env):
+    umask = os.umask(0)
+    env.cleanup(lambda: os.umask(umask))
+    c = env.cluster(nodes=1, groups=1).up()
+    n, dump = c.nodes[0], pathlib.Path(env.dir, "all.rdb")
+    data = pathlib.Path(n.dir)
+    pathlib.Path(f"{dump}.part").touch(0o666)
+    run([env.synod, "export", dump, "--at", f"{n.host}:{n.port}"], check=True)
+    n.kill()
+    exposed = [path for path in (dump, data, *data.rglob("*")) if path.stat().st_mode & 0o077]
+    expect(not exposed and (data / "engine/CURRENT").exists(), exposed)
+    for before, after, said in ((0o755, 0o700, "only its owner"), (0o1777, 0o1777, "stays open")):
+        data.chmod(before)
+        n.start()
+        until(20, f"the log says '{said}'", lambda said=said: said in n.said())
+        n.kill()
+        expect(data.stat().st_mode & 0o7777 == after, oct(data.stat().st_mode))
 
 
 @scenario()
