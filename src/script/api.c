@@ -17,6 +17,7 @@
 #define REPL_AOF          1
 #define REPL_REPLICA      2
 #define REPL_ALL          3
+#define LOG_TEXT_MAX      1024u /* bytes of one redis.log() that are passed on */
 
 /* ---- errors ---- */
 
@@ -219,11 +220,12 @@ static int api_log(lua_State *L)
     if (!(level >= SCRIPT_LOG_DEBUG && level <= SCRIPT_LOG_WARNING))
         return api_error(L, "ERR Invalid debug level.");
     buf_clear(&e->text);
-    for (int i = 2; i <= count; i++) {
+    for (int i = 2; i <= count && e->text.size < LOG_TEXT_MAX; i++) {
         const char *text = lua_tolstring(L, i, &size);
-        if (!text || size > 1024 - e->text.size) break;
+        if (!text) break;
         if (i > 2) buf_u8(&e->text, ' ');
-        buf_append(&e->text, text, size);
+        size_t room = LOG_TEXT_MAX - e->text.size;
+        buf_append(&e->text, text, size < room ? size : room);
     }
     engine_charge(e, L, 1000);
     if (e->host.log && !e->scout.on)

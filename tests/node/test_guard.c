@@ -114,4 +114,43 @@ TEST(the_body_of_an_http_request_is_not_executed)
     cluster_deinit(&c);
 }
 
+static struct buf script_lines;
+
+static void keep_script_line(void *ctx, enum log_level level, const char *line)
+{
+    (void)ctx, (void)level;
+    if (bytes_begins(bytes_str(line), "script")) buf_printf(&script_lines, "%s\n", line);
+}
+
+static void expect_script_lines(const char *pattern, size_t count)
+{
+    size_t lines = 0;
+    for (size_t i = 0; i < script_lines.size; i++) lines += script_lines.data[i] == '\n';
+    if (lines != count || !bytes_glob(bytes_str(pattern), buf_bytes(&script_lines), false))
+        fail_msg("%zu lines: %.*s", lines, (int)script_lines.size, script_lines.data);
+    buf_deinit(&script_lines);
+}
+
+TEST(log_lines_of_scripts_are_quoted_and_rate_limited)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    cluster_kill(&c, 0);
+    c.member[0].config.log_line = keep_script_line;
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "EVAL \"redis.log(3, ARGV[1], 'c')\" 0 \"a\\\"\\nb\"", "$-1\r\n");
+    expect_script_lines("script output: \"a\\\\x22\\\\x0ab c\"\n", 1);
+    client_says(k, "EVAL \"redis.log(3, ('x'):rep(5000))\" 0", "$-1\r\n");
+    expect_script_lines("script output: \"x*x\" (truncated)\n", 1);
+    cluster_run(&c, 1000);
+    client_says(k, "EVAL \"for i = 1, 1000 do redis.log(3, i) end\" 0", "$-1\r\n");
+    expect_script_lines("*\"100\"\n", 100);
+    cluster_run(&c, 1000);
+    client_says(k, "EVAL \"redis.log(3, 'later')\" 0", "$-1\r\n");
+    expect_script_lines("script output: \"later\" (900 earlier lines dropped)\n", 1);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -94,6 +94,7 @@ struct scripts {
     uint64_t changed_at;          /* a client of this node changed something then, or may have */
     uint64_t asking_at;           /* an answer is under way; 0: none */
     struct buf text;              /* of the command that is being resolved */
+    struct rate_limit log_rate;   /* lines of redis.log() */
 };
 
 struct slow_entry {

@@ -15,6 +15,10 @@
 #define FRESH      (1000 * MS)
 #define ASK_WITHIN (5000 * MS)
 
+#define SCRIPT_LOG_BURST    100 /* lines of all scripts at once, and then one line per interval */
+#define SCRIPT_LOG_INTERVAL (100 * MS)
+#define SCRIPT_LOG_BYTES    400 /* of quoted text; the whole line must fit node_log's buffer */
+
 struct script_name {
     struct bytes function, code;
     uint8_t flags;
@@ -27,12 +31,31 @@ static uint64_t now_ns(void *ctx)
     return io_now(((struct node *)ctx)->io);
 }
 
+/* Writes a line of redis.log(). The text is a client's, so it is marked and quoted: it can neither
+ * end the quotation nor pass for a message of the node. */
 static void log_line(void *ctx, enum script_log level, struct bytes text)
 {
     struct node *n = ctx;
-    if (level >= SCRIPT_LOG_NOTICE)
-        node_log(n, level == SCRIPT_LOG_WARNING ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "script: %.*s",
-                 (int)text.size, (const char *)text.data);
+    struct rate_limit *rate = &n->scripts.log_rate;
+    struct buf line = {0};
+    size_t shown = 0;
+    if (level < SCRIPT_LOG_NOTICE) return;
+    if (!rate_limit_admit(rate, n->now, SCRIPT_LOG_INTERVAL, SCRIPT_LOG_BURST)) return;
+    buf_u8(&line, '"');
+    for (; shown < text.size && line.size < SCRIPT_LOG_BYTES; shown++) {
+        uint8_t b = text.data[shown];
+        if (b < ' ' || b > '~' || b == '"' || b == '\\')
+            buf_printf(&line, "\\x%02x", b);
+        else
+            buf_u8(&line, b);
+    }
+    buf_append_bytes(&line, shown < text.size ? BYTES("\" (truncated)") : BYTES("\""));
+    if (rate->dropped)
+        buf_printf(&line, " (%llu earlier lines dropped)", (unsigned long long)rate->dropped);
+    rate->dropped = 0;
+    node_log(n, level == SCRIPT_LOG_WARNING ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+             "script output: %.*s", (int)line.size, (const char *)line.data);
+    buf_deinit(&line);
 }
 
 void script_init(struct node *n)
