@@ -195,6 +195,7 @@ struct host {
     struct pool *tls_pool;
     struct list shaking; /* by their deadlines */
     unsigned handshakes;
+    size_t handshake_shared_bytes; /* in use, of HANDSHAKE_SHARED_BYTES (secure.c) */
     uint64_t tls_warn_at;
     struct buf plain; /* of what has just come */
 

@@ -6,9 +6,14 @@
 #include <errno.h>
 
 #define HANDSHAKE_NS   (10 * 1000000000ull)
-#define HANDSHAKES_MAX 4096u        /* at once: then the oldest goes */
-#define SEAL_BYTES     (128u << 10) /* are encrypted at a time */
-#define WARN_EVERY_NS  1000000000ull
+#define HANDSHAKES_MAX 4096u /* at once: then the oldest goes */
+/* Memory that unauthenticated peers can make handshakes hold, beyond the fixed cost of a session.
+ * An ordinary handshake stays within its own allowance, so large ones cannot lock it out. */
+#define HANDSHAKE_OWN_BYTES    (8u << 10)   /* allowance of each handshake */
+#define HANDSHAKE_SHARED_BYTES (32u << 20)  /* all excesses over that allowance together */
+#define HANDSHAKE_BYTES_MAX    (64u << 10)  /* received by one handshake that is still unfinished */
+#define SEAL_BYTES             (128u << 10) /* are encrypted at a time */
+#define WARN_EVERY_NS          1000000000ull
 
 enum secure_state { SECURE_SHAKING, SECURE_OPEN, SECURE_FAILED };
 
@@ -22,6 +27,9 @@ struct secure {
     struct buf came;  /* during the handshake, and not given yet */
     struct buf plain; /* taken from io.out; sealed up to plain_at */
     size_t plain_at;
+    size_t received; /* bytes, during the handshake */
+    size_t reserved; /* bytes, see tls_handshake_reserved; as of the last step */
+    size_t shared;   /* this handshake's part of host.handshake_shared_bytes */
 };
 
 bool host_tls(struct host *h, const struct host_tls *options, int64_t *ends_s, char *error,
@@ -42,6 +50,14 @@ static void leave_state(struct secure *s, enum secure_state to)
     s->state = to;
 }
 
+/* Frees the handshake's input and returns its share of the memory. The connection is not lent. */
+static void handshake_release(struct secure *s)
+{
+    buf_deinit(&s->given), buf_deinit(&s->came);
+    host_of(s->conn->io.io)->handshake_shared_bytes -= s->shared;
+    s->shared = 0;
+}
+
 /* The alert, which tells the other side why, still leaves. */
 static void fail(struct host *h, struct conn *c, const char *why)
 {
@@ -50,8 +66,28 @@ static void fail(struct host *h, struct conn *c, const char *why)
         h->tls_warn_at = now + WARN_EVERY_NS;
         host_log(h, LOG_LEVEL_WARN, "TLS with %s failed: %s", c->io.peer, why);
     }
+    if (c->secure->state == SECURE_SHAKING && !c->lent) { /* the socket may linger for seconds */
+        tls_abandon(&c->secure->tls);
+        handshake_release(c->secure);
+    }
     leave_state(c->secure, SECURE_FAILED);
     conn_refuse(h, c, -EPROTO);
+}
+
+/* Accounts for the memory of a handshake. Returns false, after failing the connection, if the
+ * shared memory is used up. */
+static bool handshake_charge(struct host *h, struct secure *s)
+{
+    size_t held = s->received + s->reserved;
+    size_t shared = held > HANDSHAKE_OWN_BYTES ? held - HANDSHAKE_OWN_BYTES : 0;
+    size_t total = h->handshake_shared_bytes - s->shared + shared;
+    if (total > HANDSHAKE_SHARED_BYTES) {
+        fail(h, s->conn, "too many large handshakes are in progress");
+        return false;
+    }
+    h->handshake_shared_bytes = total;
+    s->shared = shared;
+    return true;
 }
 
 /* ---- receiving ---- */
@@ -85,6 +121,8 @@ void secure_received(struct conn *c, struct bytes in)
     struct secure *s = c->secure;
     struct host *h = host_of(c->io.io);
     if (s->state == SECURE_OPEN) return open_records(h, c, in);
+    s->received += in.size;
+    if (!handshake_charge(h, s)) return;
     buf_append_bytes(&s->came, in);
     if (!c->lent) lend(h, s);
 }
@@ -114,7 +152,7 @@ static void shaken(struct host *h, struct secure *s)
     c->io.certified = s->tls.name[0] ? s->tls.name : NULL;
     c->io.handler->opened(c->io.ctx, &c->io);
     for (int i = 0; i < 2 && c->state == CONN_OPEN; i++) open_records(h, c, rest[i]);
-    buf_deinit(&s->given), buf_deinit(&s->came);
+    handshake_release(s);
 }
 
 static void step_finish(struct pool_job *job)
@@ -126,11 +164,14 @@ static void step_finish(struct pool_job *job)
     if (c->state != CONN_OPEN || c->error) return;
     conn_dirty(&h->io, &c->io);
     conn_make_ready(h, c);
+    s->reserved = tls_handshake_reserved(&s->tls);
     if (s->result == TLS_DONE)
         shaken(h, s);
     else if (s->result != TLS_WANTS)
         fail(h, c, s->tls.why);
-    else if (s->came.size)
+    else if (s->received - s->came.size > HANDSHAKE_BYTES_MAX)
+        fail(h, c, "the handshake is larger than 64 KiB");
+    else if (handshake_charge(h, s) && s->came.size)
         lend(h, s);
 }
 
@@ -162,7 +203,8 @@ void secure_free(struct secure *s)
     if (!s) return;
     leave_state(s, SECURE_FAILED);
     tls_deinit(&s->tls);
-    buf_deinit(&s->given), buf_deinit(&s->came), buf_deinit(&s->plain);
+    handshake_release(s);
+    buf_deinit(&s->plain);
     mem_free(s);
 }
 

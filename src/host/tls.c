@@ -212,6 +212,20 @@ enum tls_result tls_handshake(struct tls *t)
     return TLS_DONE;
 }
 
+/* OpenSSL allocates 4/3 of a message's announced length as soon as it has the header. It accepts
+ * 129 KiB for a ClientHello and 100 KiB for certificates; a server's other input is short. */
+size_t tls_handshake_reserved(const struct tls *t)
+{
+    OSSL_HANDSHAKE_STATE state = SSL_get_state(t->ssl);
+    return state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT ? 172u << 10 : 0;
+}
+
+void tls_abandon(struct tls *t)
+{
+    SSL_free(t->ssl);
+    t->ssl = NULL;
+}
+
 /* OpenSSL does not read ahead, so nothing is left with it but a part of a record. */
 enum tls_result tls_read(struct tls *t, struct buf *plain)
 {

@@ -35,6 +35,11 @@ enum tls_result { TLS_DONE, TLS_WANTS, TLS_ENDED, TLS_FAILED }; /* WANTS: more t
 void tls_init(struct tls *t, struct tls_context *x, enum tls_role role);
 void tls_deinit(struct tls *t);
 enum tls_result tls_handshake(struct tls *t);
+/* Returns an upper bound on the bytes that OpenSSL has allocated for a long handshake message that
+ * has not arrived in full; 0 if it waits for no such message. */
+size_t tls_handshake_reserved(const struct tls *t);
+/* Frees the session but keeps `out`. Only tls_deinit may be called afterwards. */
+void tls_abandon(struct tls *t);
 /* Appends the plain text of all whole records; never DONE. */
 enum tls_result tls_read(struct tls *t, struct buf *plain);
 bool tls_write(struct tls *t, struct bytes plain);

@@ -2,6 +2,7 @@
 """TLS for clients and between nodes, on good days and bad.  tls.py SYNOD [--node-modules DIR]"""
 import os
 import pathlib
+import select
 import signal
 import socket
 import ssl
@@ -112,6 +113,27 @@ def who_breaks_off_or_speaks_no_tls_harms_nobody(env):
         expect(k.do("EXISTS", "injected") == 0)
     is_turned_away(n, lambda: Conn((n.host, n.port + SHIFT)), "wrong version number")
     until(10, "all are gone", lambda: b"connected_clients:1\r" in k.do("INFO", "clients"))
+
+
+@scenario()
+def unfinished_large_handshakes_share_bounded_memory_and_lock_nobody_out(env):
+    ca = Authority(env)
+    n = secured(env, ca, nodes=1, groups=1).nodes[0]
+    large, out = ssl.create_default_context(cafile=ca.dir / "ca.crt"), ssl.MemoryBIO()
+    large.set_alpn_protocols([f"{i:0200}" for i in range(100)])  # a valid ClientHello of two records
+    try:
+        large.wrap_bio(ssl.MemoryBIO(), out, server_hostname=n.host).do_handshake()
+    except ssl.SSLWantReadError:
+        hello = out.read()
+    slow, closed = [Conn((n.host, n.port + SHIFT)) for _ in range(300)], select.poll()
+    for k in slow:
+        k.raw(hello[:-1])
+        closed.register(k.sock, select.POLLIN)
+    until(9, "those beyond 32 MiB are closed", lambda: len(closed.poll(0)) >= 100)  # all time out after 10 s
+    expect("too many large handshakes" in n.said() and ca.conn(n).do("PING") == b"PONG")
+    for k in slow:
+        k.close()
+    until(20, "a large handshake succeeds again", lambda: Conn((n.host, n.port + SHIFT), tls=large).do("PING") == b"PONG")
 
 
 @scenario(backends=("epoll",))
