@@ -194,6 +194,15 @@ enum mutant {
         219, /* a key is told to have expired that a transaction is about to keep */
     /* overload */
     MUTANT_WAKE_ALL = 258, /* every lock release retries every waiter */
+    /* counters that only rise, and snapshot leases (docs/LIMITS.md) */
+    MUTANT_RUN_ID_32 = 243,            /* an inner run's reference to a run is read as 32 bits */
+    MUTANT_RUN_ID_UNGATED = 244,       /* long run ids are written before all nodes can read them */
+    MUTANT_LOG_SEQUENCE_32 = 245,      /* the log's index takes a segment's tag for its sequence */
+    MUTANT_HEARTBEAT_CARRY = 246,      /* the heartbeat count overflows into the incarnation */
+    MUTANT_REPLICA_ID_UNCHECKED = 247, /* replica ids are issued beyond their limit */
+    MUTANT_MERGE_SKIPS_IDS = 248, /* each merge skips as many object ids as the group has used */
+    MUTANT_PIN_NOT_RENEWED = 249, /* replicas release a snapshot although it was renewed */
+    MUTANT_PIN_ORPHANED = 250,    /* replicas keep a snapshot that group 0 does not list */
     /* what is large */
     MUTANT_BULK_FIRST = 220,     /* small frames wait behind all of a large one */
     MUTANT_ROOM_ENDLESS = 221,   /* a leader sends replies for which nobody has room */

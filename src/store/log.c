@@ -35,7 +35,6 @@ static struct log_segment *segment_push(struct log *l, uint64_t sequence)
     s->bytes = l->options.segment_bytes;
     s->end = IO_BLOCK;
     list_init(&s->link);
-    ASSERT(sequence < UINT32_MAX);
     ASSERT(l->segment_count == 0 || tail_segment(l)->sequence + 1 == sequence);
     l->segment[l->segment_count++] = s;
     return s;
@@ -141,7 +140,7 @@ static struct log_block *fill_for(struct log *l, size_t bytes)
 uint64_t log_put(struct log *l, const struct log_record *r)
 {
     struct log_block *b = fill_for(l, record_size_max(r));
-    struct log_place place = {.sequence = (uint32_t)b->segment->sequence,
+    struct log_place place = {.segment_tag = (uint32_t)b->segment->sequence,
                               .offset = (uint32_t)(b->offset + b->size - b->lead)};
     place.size = (uint32_t)record_put(r, l->log_id, b->data + b->size, &place.check);
     b->size += place.size;
@@ -168,11 +167,12 @@ bool log_in_memory(const struct log *l, const struct log_place *place, const uin
 {
     const struct list *queue[] = {&l->flying, &l->sealed};
     const struct log_block *found = NULL, *b = l->fill;
-    if (b && b->segment->sequence == place->sequence && place->offset >= b->offset) found = b;
+    uint64_t sequence = log_place_sequence(l, place);
+    if (b && b->segment->sequence == sequence && place->offset >= b->offset) found = b;
     for (size_t q = 0; q < 2 && !found; q++) {
         for (struct list *i = queue[q]->next; i != queue[q] && !found; i = i->next) {
             b = LIST_OF(i, struct log_block, link);
-            if (b->segment->sequence == place->sequence && place->offset >= b->offset &&
+            if (b->segment->sequence == sequence && place->offset >= b->offset &&
                 place->offset < b->offset + block_disk_size(b))
                 found = b;
         }
@@ -396,12 +396,13 @@ static void replay_record(void *ctx, const struct log_place *place, uint64_t lsn
 static int create(struct io *io, const struct log_options *options)
 {
     uint8_t *raw = mem_alloc(2 * IO_BLOCK), *head = log_align(raw);
+    uint64_t first = options->counter_start + 1;
     struct record_segment h = {.pages = (uint32_t)(options->segment_bytes / IO_BLOCK),
                                .log_id = io_random(io) | 1,
-                               .sequence = 1,
-                               .epoch = 1,
-                               .lsn = 1,
-                               .oldest = 1};
+                               .sequence = first,
+                               .epoch = first,
+                               .lsn = first,
+                               .oldest = first};
     struct io_file *f;
     io_file_remove(io, "newlog");
     int error = io_file_open(io, "newlog", options->segment_bytes, &f);

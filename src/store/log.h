@@ -43,6 +43,7 @@ struct log_options {
         segment_bytes; /* 64 MiB; must hold the largest entry (33 MiB); the simulator uses less */
     uint64_t quota_bytes; /* segments beyond it: log_pressure() says which group holds the oldest */
     uint32_t spare_segments; /* kept preallocated ahead (1): room to go on when the disk is full */
+    uint64_t counter_start; /* for tests: a new log numbers segments, epochs and records above it */
     void (*synced)(void *ctx, uint64_t lsn);
     void (*fatal)(void *ctx, const char *why); /* does not return */
     void *ctx;

@@ -246,7 +246,7 @@ static void rewrite_done(void *ctx, struct log_read *r, const struct log_record 
     for (uint32_t i = 0; i < count; i++) {
         const struct log_group *g = index_group(l, r->group);
         const struct log_place *p = g ? index_find(g, records[i].entry.position) : NULL;
-        if (!p || p->sequence != l->segment[0]->sequence) continue;
+        if (!p || log_place_sequence(l, p) != l->segment[0]->sequence) continue;
         /* The record that said how far the group was chosen may die with this segment: say it
          * again, or a restart would know less than peers were told (they let go of what we have).
          */

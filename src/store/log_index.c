@@ -17,7 +17,7 @@ struct log_group *index_group(struct log *l, uint32_t id)
 
 /* ---- runs: live places by segment ---- */
 
-static uint32_t run_find(const struct log_group *g, uint32_t sequence)
+static uint32_t run_find(const struct log_group *g, uint64_t sequence)
 {
     for (uint32_t i = g->run_count; i-- > 0;)
         if (g->run[i].sequence == sequence) return i;
@@ -26,27 +26,29 @@ static uint32_t run_find(const struct log_group *g, uint32_t sequence)
 
 static void run_add(struct log *l, struct log_group *g, const struct log_place *p)
 {
+    uint64_t sequence = log_place_sequence(l, p);
     struct index_run *last = g->run_count ? &g->run[g->run_count - 1] : NULL;
-    if (!last || last->sequence != p->sequence) {
-        ASSERT(!last || last->sequence < p->sequence);
+    if (!last || last->sequence != sequence) {
+        ASSERT(!last || last->sequence < sequence);
         if (g->run_count == g->run_capacity) {
             g->run_capacity = g->run_capacity ? 2 * g->run_capacity : 2;
             g->run = mem_realloc(g->run, g->run_capacity * sizeof *g->run);
         }
         last = &g->run[g->run_count++];
-        *last = (struct index_run){.sequence = p->sequence};
+        *last = (struct index_run){.sequence = sequence};
     }
     last->live++;
     last->bytes += p->size;
-    log_segment_of(l, p->sequence)->live++;
+    log_segment_of(l, sequence)->live++;
 }
 
 /* replaced: by the record that was just appended; else the engine has it. */
 static void run_remove(struct log *l, struct log_group *g, const struct log_place *p, bool replaced)
 {
-    uint32_t i = run_find(g, p->sequence);
+    uint64_t sequence = log_place_sequence(l, p);
+    uint32_t i = run_find(g, sequence);
     ASSERT(i < g->run_count && g->run[i].live > 0);
-    struct log_segment *s = log_segment_of(l, p->sequence);
+    struct log_segment *s = log_segment_of(l, sequence);
     ASSERT(s->live > 0);
     s->live--;
     if (replaced) s->dead_lsn = l->appended;
@@ -112,7 +114,7 @@ uint64_t index_first_in(const struct log_group *g, uint64_t sequence)
     for (uint32_t i = 0; i < g->page_count; i++) {
         const struct index_page *page = g->page[i];
         for (uint32_t k = 0; k < INDEX_PAGE; k++)
-            if (page->place[k].size && page->place[k].sequence == sequence)
+            if (page->place[k].size && page->place[k].segment_tag == (uint32_t)sequence)
                 return page->number * INDEX_PAGE + k;
     }
     return 0;
@@ -197,16 +199,17 @@ void index_record(struct log *l, const struct log_record *r, const struct log_pl
         return;
     }
     struct log_group *g = group_get(l, r->group);
+    uint64_t sequence = log_place_sequence(l, place);
     g->replica = r->replica;
     if (r->chosen > g->chosen) g->chosen = r->chosen;
-    if (r->type == LOG_PROMISE) note_promise(l, g, r->promised, place->sequence);
+    if (r->type == LOG_PROMISE) note_promise(l, g, r->promised, sequence);
     if (r->type == LOG_ENTRY) {
-        note_promise(l, g, r->entry.ballot, place->sequence);
+        note_promise(l, g, r->entry.ballot, sequence);
         note_entry(l, g, r->entry.position, place);
     }
     /* A group of which nothing but a watermark is known must stay known all the same
      * (log_has_group). */
-    if (!g->promise_sequence) note_promise(l, g, 0, place->sequence);
+    if (!g->promise_sequence) note_promise(l, g, 0, sequence);
 }
 
 static void group_free(struct log_group *g)
@@ -250,7 +253,7 @@ static void group_check(const struct log *l, const struct log_group *g, uint64_t
             if (!p->place[k].size) continue;
             here++;
             ASSERT(p->number * INDEX_PAGE + k >= g->floor);
-            live[p->place[k].sequence - l->segment[0]->sequence]++;
+            live[log_place_sequence(l, &p->place[k]) - l->segment[0]->sequence]++;
         }
         ASSERT(here == p->live);
         places += here;

@@ -16,6 +16,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "base/mutant.h"
 #include "store/log_scan.h"
 
 #define LOG_FLYING_MAX     2u         /* writes in flight */
@@ -74,7 +75,7 @@ struct index_page {
 
 /* How many live places of one group one segment holds; in order of sequence. */
 struct index_run {
-    uint32_t sequence;
+    uint64_t sequence;
     uint32_t live;
     uint64_t bytes;
 };
@@ -155,6 +156,16 @@ struct log {
     bool freed;       /* log_free was called; the last callback destroys */
     struct log_stats stats;
 };
+
+/* The sequence of the live segment that holds the place. The index has a place for each entry, so
+ * it stores only the low 32 bits. Those suffice, because live segments are consecutive (L1) and
+ * fewer than 2^32. */
+static inline uint64_t log_place_sequence(const struct log *l, const struct log_place *p)
+{
+    if (MUTANT(MUTANT_LOG_SEQUENCE_32)) return p->segment_tag;
+    uint64_t oldest = l->segment[0]->sequence;
+    return oldest + (uint32_t)(p->segment_tag - (uint32_t)oldest);
+}
 
 /* log_index.c */
 struct log_group *index_group(struct log *l, uint32_t id); /* NULL: nothing known */

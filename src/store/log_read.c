@@ -100,7 +100,7 @@ static void plan(struct read_op *op, const struct log_group *g)
         if (!p || (i && bytes + p->size > r->bytes_max)) break;
         if (i && log_in_memory(l, p, &at) != memory) break;
         bool near = memory || !before ||
-                    (p->sequence == first->sequence && p->offset > before->offset &&
+                    (p->segment_tag == first->segment_tag && p->offset > before->offset &&
                      p->offset + p->size - first->offset <= LOG_EXTENT_BYTES);
         if (!near) break;
         op->place[op->count++] = *p;
@@ -135,7 +135,7 @@ static void start_from_disk(struct read_op *op)
     op->raw = mem_alloc(size + IO_BLOCK);
     op->data = log_align(op->raw);
     for (uint32_t i = 0; i < op->count; i++) op->at[i] = (uint32_t)(op->place[i].offset - op->from);
-    op->segment = log_segment_of(l, first->sequence);
+    op->segment = log_segment_of(l, log_place_sequence(l, first));
     op->segment->pins++;
     op->op = (struct io_read){
         .data = op->data, .size = size, .offset = op->from, .done = read_done, .ctx = op};

@@ -154,7 +154,7 @@ static bool deliver(struct scan *s, const struct scan_file *f, const struct reco
     struct log_record r;
     if (sink->block) sink->block(sink->ctx, f, h);
     for (uint32_t i = 0; i < h->count; i++) {
-        struct log_place place = {.sequence = (uint32_t)h->sequence,
+        struct log_place place = {.segment_tag = (uint32_t)h->sequence,
                                   .offset = (uint32_t)(in.data - s->image)};
         size_t before = in.size;
         if (!record_get(&in, s->log_id, &r, &place.check)) return false;

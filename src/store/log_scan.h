@@ -21,10 +21,10 @@ struct scan_file {
 };
 
 struct log_place {
-    uint32_t sequence; /* of the segment */
-    uint32_t offset;   /* of the record in it */
-    uint32_t size;     /* of the record; 0: no place */
-    uint32_t check;    /* low half of its checksum */
+    uint32_t segment_tag; /* low 32 bits of the segment's sequence (log_place_sequence) */
+    uint32_t offset;      /* of the record in it */
+    uint32_t size;        /* of the record; 0: no place */
+    uint32_t check;       /* low half of its checksum */
 };
 
 struct scan_sink {
