@@ -9,12 +9,14 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-static uint64_t mark_of(uint32_t incarnation, uint32_t lost)
+/* A mark or a heartbeat number: the incarnation's tag above a count that wraps. The tag is the
+ * incarnation up to 2^32 - 1 and then starts again at 1, because a result of 0 means "none". */
+static uint64_t tagged(uint64_t incarnation, uint32_t count)
 {
-    return (uint64_t)incarnation << 32 | lost;
+    return ((incarnation - 1) % UINT32_MAX + 1) << 32 | count;
 }
 
-void lease_init(struct lease_table *t, uint16_t self, uint32_t incarnation, uint64_t duration_ns,
+void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint64_t duration_ns,
                 uint32_t drift_ppm, uint64_t now, bool fresh)
 {
     ASSERT(self > 0 && self < LEASE_NODES_MAX);
@@ -38,8 +40,9 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
     struct lease_peer *p = &t->peer[peer];
     /* Numbers carry the incarnation: an answer to what this node sent before it restarted speaks of
      * another clock (L5). */
-    if (p->seq == 0) p->seq = (uint64_t)t->incarnation << 32;
-    p->seq += 1;
+    uint32_t count = (uint32_t)p->seq + 1;
+    p->seq =
+        MUTANT(MUTANT_HEARTBEAT_CARRY) && p->seq >> 32 ? p->seq + 1 : tagged(t->incarnation, count);
     return (struct lease_heartbeat){.incarnation = t->incarnation, .seq = p->seq, .t_send = now};
 }
 
@@ -52,7 +55,9 @@ void lease_on_answer(struct lease_table *t, uint16_t peer, const struct lease_an
     struct lease_peer *p = &t->peer[peer];
     /* An answer to a heartbeat that this incarnation did not send, or sent in the future, is a lie
      * or a left-over. */
-    if (a->seq == 0 || a->seq >> 32 != t->incarnation || a->seq > p->seq || a->t_send > now) return;
+    bool mine = a->seq == tagged(t->incarnation, (uint32_t)a->seq);
+    bool sent = p->seq && (uint32_t)(p->seq - a->seq) <= INT32_MAX; /* RFC 1982 */
+    if (!mine || !sent || a->t_send > now) return;
 
     uint64_t slack = MUTANT(MUTANT_LEASE_NO_DRIFT) ? 0 : t->duration / 1000000 * 2 * t->drift_ppm;
     uint64_t from = MUTANT(MUTANT_LEASE_FROM_RECEIPT) ? now : a->t_send;
@@ -89,7 +94,7 @@ struct lease_answer lease_on_heartbeat(struct lease_table *t, uint16_t peer,
     return (struct lease_answer){.incarnation = t->incarnation,
                                  .seq = hb->seq,
                                  .t_send = hb->t_send,
-                                 .mark = mark_of(t->incarnation, p->lost)};
+                                 .mark = tagged(t->incarnation, p->lost)};
 }
 
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now)
@@ -103,13 +108,12 @@ void lease_lost(struct lease_table *t, uint16_t holder)
 {
     if (holder == 0 || holder == t->self || holder >= LEASE_NODES_MAX) return;
     t->peer[holder].lost += 1;
-    ASSERT(t->peer[holder].lost != 0);
 }
 
 uint64_t lease_mark(const struct lease_table *t, uint16_t peer)
 {
     if (peer >= LEASE_NODES_MAX) return 0;
-    return mark_of(t->incarnation, t->peer[peer].lost);
+    return tagged(t->incarnation, t->peer[peer].lost);
 }
 
 bool lease_suspects(const struct lease_table *t, uint16_t peer, uint64_t timeout, uint64_t since,

@@ -25,10 +25,10 @@ struct lease_peer {
     /* as a receiver of its heartbeats */
     uint64_t heard_at;      /* when its last heartbeat came; 0: never */
     uint64_t granted_until; /* my promise to it */
-    uint32_t lost;          /* groups promised away from it */
+    uint32_t lost;          /* groups promised away from it; wraps (docs/LIMITS.md) */
     uint64_t incarnation;   /* its */
     /* as a sender of heartbeats to it */
-    uint64_t seq;             /* last sent */
+    uint64_t seq;             /* last sent: the incarnation's tag, then a 32-bit count that wraps */
     uint64_t supported_until; /* by it, as of the best answer with `supported_mark` */
     uint64_t supported_mark;
     uint64_t answered_at; /* when its last answer came */
@@ -36,7 +36,7 @@ struct lease_peer {
 
 struct lease_table {
     uint16_t self;
-    uint32_t incarnation;  /* low 32 bits: rises at every start of this node */
+    uint64_t incarnation;  /* rises at every start of this node; never 0 */
     uint64_t duration;     /* L, ns */
     uint32_t drift_ppm;    /* epsilon: 5000 is 0.5 % */
     uint64_t silent_until; /* after a restart: no promise before */
@@ -54,7 +54,7 @@ struct lease_answer {
 
 /* fresh: this node never promised anything to anybody (an empty data directory), so it need not
  * wait. */
-void lease_init(struct lease_table *t, uint16_t self, uint32_t incarnation, uint64_t duration_ns,
+void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint64_t duration_ns,
                 uint32_t drift_ppm, uint64_t now, bool fresh);
 
 /* Sender. */

@@ -58,6 +58,27 @@ TEST(answers_to_what_was_never_sent_are_not_believed)
     assert_int_equal(lease_supported_until(&t, 2, 9), 0);
 }
 
+TEST(leases_go_on_when_heartbeats_marks_and_incarnations_pass_32_bits)
+{
+    for (uint64_t life = UINT32_MAX - 1; life < UINT32_MAX + 3ull; life++) {
+        struct lease_table leader, follower;
+        lease_init(&leader, 1, life, L, 5000, 0, true);
+        lease_init(&follower, 2, life, L, 5000, 0, true);
+        follower.peer[1].incarnation = life - 1;
+        leader.peer[2].seq = follower.peer[1].lost = UINT32_MAX - 2;
+        for (uint64_t now = L; now < 6 * L; now += L) {
+            uint64_t old_mark = lease_mark(&follower, 1);
+            lease_lost(&follower, 1);
+            struct lease_heartbeat hb = lease_send(&leader, 2, now);
+            struct lease_answer a = lease_on_heartbeat(&follower, 1, &hb, now);
+            lease_on_answer(&leader, 2, &a, now);
+            assert_true(lease_supported_until(&leader, 2, lease_mark(&follower, 1)) > now);
+            assert_int_equal(lease_supported_until(&leader, 2, old_mark), 0);
+            assert_int_equal(lease_supported_until(&leader, 2, 0), 0);
+        }
+    }
+}
+
 TEST(a_heartbeat_of_an_ended_incarnation_earns_nothing)
 {
     struct lease_table t;

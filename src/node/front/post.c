@@ -136,7 +136,8 @@ static void take_round(struct peer *p, struct reader *r)
     uint64_t round = reader_u64(r);
     pp->owed |= round != pp->heard;
     pp->heard = round;
-    pp->knows = reader_u64(r);
+    uint64_t echoed = reader_u64(r);
+    pp->knows = echoed <= p->node->round ? echoed : 0; /* a later round is from before a restart */
     uint8_t flags = reader_u8(r);
     pp->lags = flags & 1;
     p->node->stale.wanted |= pp->tracks = flags & 2;
@@ -359,7 +360,9 @@ void post_init(struct node *n)
     n->audience = &post->audience;
     post->seed = n->identity.lives.id[0];
     track_init(n);
-    n->round = n->identity.incarnation << 40; /* above all of its earlier lives */
+    /* A random start keeps the rounds of this process apart from those that peers may still echo
+     * from before a restart, and leaves room for more than 2^63 rounds. */
+    n->round = n->identity.lives.id[0] >> 1;
     for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&post->topics[kind]);
     list_init(&post->changed), list_init(&post->asked);
 }

@@ -161,7 +161,7 @@ bool txn_era_begin(struct group *g)
 {
     locks_clear(&g->locks);
     txn_prepared_forget(g);
-    if (!MUTANT(MUTANT_TXN_TOKEN)) g->locks.tokens = hash_mix(g->era_ballot);
+    if (!MUTANT(MUTANT_TXN_TOKEN)) g->locks.tokens = hash_mix(g->era_ballot) >> 1;
     g->quiet_until = 0;
     return MUTANT(MUTANT_TXN_UNLOCKED) || shard_txns_each(g->shard, restore, g);
 }
