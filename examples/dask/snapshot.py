@@ -1,13 +1,15 @@
 """A snapshot of synod, read by its splits from whichever node has them (docs/SNAPSHOTS.md). Nothing here knows of Dask."""
 import functools
 import itertools
+import threading
 import time
 
 import redis
 from redis.exceptions import ClusterDownError, TryAgainError
 
 PATIENCE_S = 30  # for which all nodes that could answer may fail to
-TTL_S = 3600  # after which a snapshot goes, should nobody be left to drop it
+LEASE_S = 60  # a snapshot outlives a killed program by this long
+FIXED_TTL_S = 3600  # used instead if the cluster cannot renew snapshots, or the user may not
 PASSING = ("NOSNAPSHOT", "TRYAGAIN", "CLUSTERDOWN", "UNKNOWN", "IOERR")  # of one node, or for now: another one may do better
 
 
@@ -42,16 +44,37 @@ def ask(addresses, *words, patience=PATIENCE_S):
 
 
 class Snapshot:
-    """Made here, and dropped when the `with` is left; or one that there is already, and stays."""
+    """Without a name: creates a snapshot, renews its lease from a thread, and drops it when the `with` ends. With a name: uses that snapshot,
+    and leaves renewing and dropping to its creator."""
 
-    def __init__(self, at, name=None):
-        self.known, self.made_here = [at], name is None
-        self.name = name or ask(self.known, "SNAPSHOT", "CREATE", "TTL", TTL_S, patience=0)[0].decode()
+    def __init__(self, at, name=None, lease_s=LEASE_S):
+        self.known, self.made_here, self.name, self.closed = [at], name is None, name, threading.Event()
+        if not self.made_here:
+            return
+        self.create(lease_s)
+        try:
+            ask(self.known, "SNAPSHOT", "RENEW", self.name, lease_s)
+        except Trouble:
+            ask(self.known, "SNAPSHOT", "DROP", self.name)
+            self.create(FIXED_TTL_S)
+        else:
+            threading.Thread(target=self.renew, args=(lease_s,), daemon=True).start()
+
+    def create(self, ttl_s):
+        self.name = ask(self.known, "SNAPSHOT", "CREATE", "TTL", ttl_s, patience=0)[0].decode()
+
+    def renew(self, lease_s):
+        while not self.closed.wait(lease_s / 6):
+            try:
+                ask(self.known, "SNAPSHOT", "RENEW", self.name, lease_s)
+            except Trouble:
+                pass  # the next renewal may succeed; if the lease expires first, the readers report NOSNAPSHOT
 
     def __enter__(self):
         return self
 
     def __exit__(self, kind, *_):
+        self.closed.set()
         try:
             if self.made_here:
                 ask(self.known, "SNAPSHOT", "DROP", self.name)

@@ -14,8 +14,12 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#define LEASE_DEFAULT_S    60
+#define LEASE_MAX_S        86400
+#define RENEWALS_PER_LEASE 6 /* leaves most of the lease for a failover or a stalled disk */
+
 static const char usage[] =
-    "usage: synod export FILE.rdb [--at HOST:PORT]\n"
+    "usage: synod export FILE.rdb [--at HOST:PORT] [--lease SECONDS]\n"
     "  Writes all keys, as they are at this moment, and all functions into a dump that Redis "
     "(from\n"
     "  7.0 on), Valkey and `synod import` read. FILE.rdb appears when it is whole.\n\n";
@@ -26,6 +30,8 @@ struct export
     struct link link;
     struct bar bar;
     uint64_t began_ms, shown_ms;
+    uint64_t lease_s;
+    uint64_t renew_at_ms; /* UINT64_MAX: the snapshot is not renewed */
 };
 
 static void show(struct export *e)
@@ -79,14 +85,64 @@ static bool is_stopped(struct export *e)
     return poll(&p, 1, 0) > 0;
 }
 
+/* False after a line on stderr. */
+static bool create_snapshot(struct export *e, uint64_t ttl_s)
+{
+    char seconds[24];
+    (void)snprintf(seconds, sizeof seconds, "%llu", (unsigned long long)ttl_s);
+    const struct client_reply *r = ASK(e, "SNAPSHOT", "CREATE", "TTL", seconds);
+    if (!r) return false;
+    (void)snprintf(e->exporter.snapshot, sizeof e->exporter.snapshot, "%.*s", (int)r->text.size,
+                   (const char *)r->text.data);
+    return true;
+}
+
+/* Returns the reply, which may be an error; NULL as link_ask does. */
+static const struct client_reply *send_renewal(struct export *e)
+{
+    char seconds[24];
+    (void)snprintf(seconds, sizeof seconds, "%llu", (unsigned long long)e->lease_s);
+    struct bytes word[] = {BYTES("SNAPSHOT"), BYTES("RENEW"), bytes_str(e->exporter.snapshot),
+                           bytes_str(seconds)};
+    e->renew_at_ms = clock_ms() + e->lease_s * 1000 / RENEWALS_PER_LEASE;
+    return link_ask(&e->link, LINK_SILENT_MS, 4, word);
+}
+
+/* False after a line on stderr. */
+static bool renew_if_due(struct export *e)
+{
+    if (clock_ms() < e->renew_at_ms) return true;
+    const struct client_reply *r = send_renewal(e);
+    if (r && client_reply_failed(r, "NOSNAPSHOT"))
+        (void)cli_fail("the snapshot was dropped, or its lease of %llu s expired while the export "
+                       "was stalled; export again, if necessary with a longer --lease",
+                       (unsigned long long)e->lease_s);
+    else if (r && r->type == CLIENT_ERROR)
+        (void)ask_failed(r);
+    return r && r->type != CLIENT_ERROR;
+}
+
+/* Creates a snapshot with a short lease. If the cluster is too old to renew it, or the user may
+ * not, replaces it with one that lasts as long as possible. False after a line on stderr. */
+static bool lease_snapshot(struct export *e)
+{
+    if (!create_snapshot(e, e->lease_s)) return false;
+    const struct client_reply *r = send_renewal(e);
+    if (!r) return false;
+    if (!client_reply_failed(r, "ERR") && !client_reply_failed(r, "NOPERM")) return true;
+    fprintf(stderr,
+            "warning: the snapshot cannot be renewed (%.*s); if this export is killed, release "
+            "its snapshot with SNAPSHOT DROP, or it stays for 24 hours\n",
+            (int)r->text.size, (const char *)r->text.data);
+    e->renew_at_ms = UINT64_MAX;
+    return ASK(e, "SNAPSHOT", "DROP", e->exporter.snapshot) && create_snapshot(e, LEASE_MAX_S);
+}
+
 static bool save(struct export *e)
 {
     struct exporter *x = &e->exporter;
-    const struct client_reply *r = ASK(e, "SNAPSHOT", "CREATE", "TTL", "86400");
-    if (!r) return false;
-    (void)snprintf(x->snapshot, sizeof x->snapshot, "%.*s", (int)r->text.size,
-                   (const char *)r->text.data);
-    r = ASK(e, "FUNCTION", "DUMP");
+    if (!lease_snapshot(e)) return false;
+    const struct client_reply *r = ASK(e, "FUNCTION", "DUMP");
     if (!r || !dump_file_functions(&x->file, r->text)) return false;
     r = ASK(e, "SNAPSHOT", "SPLITS", x->snapshot, "128");
     if (!r) return false;
@@ -94,6 +150,7 @@ static bool save(struct export *e)
     while (!exporter_is_done(x)) {
         if (!exporter_run(x, e->link.stop_fd)) return false;
         if (is_stopped(e)) return (void)cli_fail("stopped"), false;
+        if (!exporter_is_done(x) && !renew_if_due(e)) return false;
         show(e);
     }
     return dump_file_finish(&x->file);
@@ -123,13 +180,18 @@ static int run(struct export *e, const char *address, const char *path)
 int cmd_export(int argc, char **argv)
 {
     char address[OPTION_ADDRESS_MAX] = "";
+    uint64_t lease_s = LEASE_DEFAULT_S;
     const struct option table[] = {
-        {"at", OPTION_ADDRESS, address, .value = "HOST:PORT", .help = "a node to ask"}, {0}};
+        {"at", OPTION_ADDRESS, address, .value = "HOST:PORT", .help = "a node to ask"},
+        {"lease", OPTION_NUMBER, &lease_s, .value = "SECONDS", .min = 1, .max = LEASE_MAX_S,
+         .help = "how long the snapshot outlives a killed or stalled export (60)"},
+        {0}};
     int words;
     int status = options_parse(&(struct options){usage, table}, argc, argv, &words, NULL);
     if (status != EXIT_DONE) return status;
     if (words != 1) return cli_usage(argv[0], "which file?");
     struct export *e = mem_zalloc(sizeof *e);
+    e->lease_s = lease_s;
     status = run(e, address, argv[1]);
     mem_free(e);
     return status;

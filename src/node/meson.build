@@ -6,7 +6,7 @@ node_rooms = {
     'run', 'sample', 'trace', 'txn_leader', 'txn_replica'],
   'hall': ['check', 'flush', 'hall', 'scrub'],
   'call': ['ahead', 'away', 'call', 'line', 'park', 'request', 'room', 'route', 'spread', 'wait'],
-  'coord': ['cut', 'read_ahead', 'session', 'stream', 'txn', 'txn_away', 'txn_copy', 'txn_eval', 'txn_forget', 'txn_list', 'txn_plan', 'txn_recover',
+  'coord': ['cut', 'lease', 'read_ahead', 'session', 'stream', 'txn', 'txn_away', 'txn_copy', 'txn_eval', 'txn_forget', 'txn_list', 'txn_plan', 'txn_recover',
     'txn_status', 'txn_trace'],
   'fleet': ['door', 'driver', 'found', 'health', 'join', 'merge', 'past', 'peers', 'reconcile', 'recover', 'replica', 'ring', 'transfer'],
   'work': ['job_check', 'job_effects', 'job_fetch', 'job_gather', 'job_output', 'job_owner', 'job_ranges', 'job_stage',

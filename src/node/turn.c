@@ -84,6 +84,7 @@ void node_look(struct alarm *a)
     http_look(n);
     clients_look(n);
     cuts_look(n);
+    snapshot_leases_tick(n);
     job_calls_look(n);
     jobs_look(n);
     opens_look(n);

@@ -295,6 +295,47 @@ static void snapshot_orphans(struct view *v, struct reply *out)
     buf_deinit(&l.rows), buf_deinit(&l.gone), buf_deinit(&cuts);
 }
 
+static void snapshot_leases(struct view *v, struct reply *out)
+{
+    struct listing l;
+    struct buf leases = {0};
+    if (list_rows(v, &l)) {
+        struct cut_snapshot s;
+        for (struct reader r = reader_of(buf_bytes(&l.rows)); reader_left(&r);) {
+            if (!cut_snapshot_get(reader_blob(&r), &s)) continue;
+            buf_u64(&leases, s.cut);
+            buf_u64(&leases, s.expires_ms - l.now_ms);
+        }
+        reply_bulk(out, buf_bytes(&leases));
+    }
+    buf_deinit(&l.rows), buf_deinit(&l.gone), buf_deinit(&leases);
+}
+
+/* A renewal never shortens the lease, so a late or repeated one is harmless. It never revives an
+ * expired snapshot, because replicas may have released their state. */
+static void snapshot_renew(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (a->count != 5 || number_of(a->v[4]) > CUT_TTL_MAX_MS) {
+        reply_error(out, ERR_BAD);
+        return;
+    }
+    struct buf key = {0}, row = {0};
+    struct bytes value;
+    struct cut_snapshot s;
+    uint64_t now_ms = (uint64_t)v->now_ms, until_ms = now_ms + number_of(a->v[4]);
+    row_key(&key, number_of(a->v[3]));
+    enum view_result found = view_get(v, buf_bytes(&key), &value);
+    if (found == VIEW_FOUND && cut_snapshot_get(value, &s) && s.expires_ms >= now_ms) {
+        if (s.expires_ms < until_ms) s.expires_ms = until_ms;
+        cut_snapshot_put(&row, &s);
+        view_put(v, buf_bytes(&key), buf_bytes(&row));
+        reply_bulk(out, buf_bytes(&row));
+    } else if (found != VIEW_MISS) {
+        reply_nil(out);
+    }
+    buf_deinit(&key), buf_deinit(&row);
+}
+
 /* The row, or nil. DROP deletes it. */
 static void snapshot_one(struct view *v, const struct cmd_args *a, bool drop, struct reply *out)
 {
@@ -322,6 +363,10 @@ static void cut_snapshot(struct view *v, const struct cmd_args *a, struct reply 
         snapshot_list(v, out);
     else if (arg_is(a, 2, "orphans"))
         snapshot_orphans(v, out);
+    else if (arg_is(a, 2, "leases"))
+        snapshot_leases(v, out);
+    else if (arg_is(a, 2, "renew"))
+        snapshot_renew(v, a, out);
     else if (arg_is(a, 2, "get") || arg_is(a, 2, "drop"))
         snapshot_one(v, a, arg_is(a, 2, "drop"), out);
     else
@@ -339,8 +384,8 @@ const struct command cut_commands[] = {
     CUT("letgo", 4, CMD_WRITE, cut_let_go, "A cut is given up, or its snapshot dropped"),
     CUT("resume", 4, CMD_READONLY, cut_resume, "Let go of what is held, and say that it was"),
     CUT("snap", 5, CMD_WRITE, cut_snap, "Keep the state of now"),
-    CUT("snapshot", -3, CMD_WRITE, cut_snapshot, "The rows of snapshots: PUT, DROP"),
+    CUT("snapshot", -3, CMD_WRITE, cut_snapshot, "The rows of snapshots: PUT, RENEW, DROP"),
     CUT("snapshot-read", -3, CMD_READONLY, cut_snapshot,
-        "The rows of snapshots: GET, LIST, ORPHANS"),
+        "The rows of snapshots: GET, LIST, LEASES, ORPHANS"),
 };
 const size_t cut_command_count = sizeof cut_commands / sizeof *cut_commands;

@@ -14,6 +14,10 @@
  *   LETGO cut kept: lets go, and holds nothing for this cut any more; kept (1): what replicas keep
  *   for it goes, too
  *
+ * At group 0, from CUT_LEASE_LEVEL on: SNAPSHOT RENEW cut ttl_ms replies with the row, or nil if
+ * the snapshot has expired or was dropped. SNAPSHOT-READ LEASES replies with a bulk that has cut:8
+ * remaining_ms:8 for each live snapshot.
+ *
  * At group 0: SNAPSHOT PUT row, DROP cut; SNAPSHOT-READ GET cut, LIST, and ORPHANS: bulk, cut:8 of
  * each that was made for a job which has no use for it (any more; and never will). Of PUT's row
  * expires_ms says for how long, and made_ms nothing: both are set by group 0's time.
@@ -33,6 +37,7 @@
 #include "txn/hold.h"
 
 #define CUT_SNAPSHOTS_MAX 32
+#define CUT_LEASE_LEVEL   3 /* cluster level that brought RENEW and LEASES */
 #define CUT_TTL_MAX_MS    (24 * 3600 * 1000ull)
 #define CUT_ROWS_MAX      (1u << 20) /* bytes of rows in one group: more, and there is no cut now */
 

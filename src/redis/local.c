@@ -1,5 +1,6 @@
 /* Rows of the commands that the node answers itself: connection, server, cluster. No view, so no
  * function here: node/front/local.c has them. */
+#include "redis/cut.h"
 #include "redis/types.h"
 
 #define LOCAL(name, arity, flags, group, since, complexity, summary, syntax, ...)                  \
@@ -370,6 +371,10 @@ const struct command local_commands[] = {
         "O(log N + M) where M is the number of items returned",
         "A part of a value that is too large for SCAN WITHDUMPS, and where the next one begins",
         "id split key from"),
+    SUB("renew", "snapshot", 4, CMD_NOMULTI | CMD_JOINED | CMD_NOSCRIPT, "snapshots", "synod 0.9",
+        "O(N) where N is the number of groups",
+        "Keeps a snapshot for at least this many seconds from now", "id seconds",
+        .level = CUT_LEASE_LEVEL),
     SUB("scan", "snapshot", -5, CMD_NOMULTI | CMD_JOINED | CMD_NOSCRIPT, "snapshots", "synod 0.1",
         "O(1) for every call. O(N) for a complete iteration, where N is the number of keys",
         "Walks the keys of a part of a snapshot, on a node that has it",

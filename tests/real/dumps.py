@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """`synod import` and `synod export`: what redis-server wrote goes in, comes out and goes into redis-server again.  dumps.py SYNOD"""
 import os
+import select
+import socket
 import subprocess
 import sys
 import time
@@ -114,6 +116,38 @@ def values_move_by_dump_and_restore(env):
             expect(said == b"OK" or said == "ERR Bad data format", "whatever a payload is, there is an answer", said)
         synod.do("DEL", "x")
         expect(synod.do("DBSIZE") == len(wanted), "and nothing else")
+
+
+def kill_export_when(env, c, condition, *options, splits_delay_s=0):
+    """Runs an export whose control connection passes through this function, and kills it once condition(all that it has sent) is true."""
+    node = c.any()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(30)
+        at = f"127.0.0.1:{listener.getsockname()[1]}"
+        process = subprocess.Popen([c.synod, "export", f"{env.dir}/synod.rdb", "--at", at, *options], stderr=subprocess.DEVNULL)
+        env.cleanup(process.kill)
+        with listener.accept()[0] as export, socket.create_connection((node.host, node.port)) as server:
+            sent = b""
+            while not condition(sent):
+                source = select.select([export, server], [], [])[0][0]
+                data = source.recv(65536)
+                expect(data, "the export ended early; it sent", sent)
+                sent += data if source is export else b""
+                if b"SPLITS" in data:
+                    time.sleep(splits_delay_s)
+                (server if source is export else export).sendall(data)
+            process.kill()
+            process.wait()
+
+
+@scenario(limit=60, backends=("epoll",))
+def a_killed_export_leaves_a_snapshot_with_a_short_lease(env):
+    c = env.cluster(groups=4).up()
+    kill_export_when(env, c, lambda sent: b"SPLITS" in sent)
+    left = [dict(zip(row[::2], row[1::2]))[b"ttl-ms"] for row in c.any().do("SNAPSHOT", "LIST")]
+    expect(left and max(left) <= 65000, "milliseconds until the snapshot is released:", left)
+    # A lease of 12 s is due for renewal after 2 s, so the delayed export must renew it again before it ends.
+    kill_export_when(env, c, lambda sent: sent.count(b"RENEW") >= 2, "--lease", "12", splits_delay_s=2)
 
 
 @scenario(limit=90, backends=("epoll",))

@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import subprocess
 import sys
 import threading
@@ -164,6 +165,23 @@ def a_split_goes_on_at_its_cursor_where_its_node_dies(env):
             got += [key for key, _, _ in batch]
             others.add(other)
     expect(got == wanted and who not in others, f"{len(got)} keys of {len(wanted)}, {len(set(got))} different; from {who}, then {others}")
+
+
+@scenario(backends=("epoll",))
+def a_snapshot_has_a_short_lease_that_a_thread_renews(env):
+    sys.path.insert(0, os.path.dirname(PROGRAM))
+    from snapshot import Snapshot
+    c = env.cluster(groups=4).up()
+
+    def lease_ms(name):
+        row = ask(c, "SNAPSHOT", "INFO", name)
+        return dict(zip(row[::2], row[1::2]))[b"ttl-ms"]
+
+    def renewals():
+        return int(re.search(rb"snapshot\|renew:calls=(\d+)", c.nodes[0].do("INFO", "commandstats"))[1])
+    with Snapshot(f"127.0.0.1:{c.nodes[0].port}", lease_s=12) as snapshot:
+        expect(lease_ms(snapshot.name) <= 15000, "the lease is short")
+        until(30, "the thread renews the lease", lambda: renewals() >= 2)
 
 
 @scenario(limit=120, backends=("epoll",))

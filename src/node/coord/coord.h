@@ -17,8 +17,12 @@ void cut_begin(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job)
 void cuts_look(struct node *n);
 void cuts_free_all(struct node *n);
 /* Every group lets go of what it keeps for the snapshot, as far as it can be reached: else that
- * goes when its time is over. */
+ * goes with the next check of leases, or when its time is over. */
 void cut_drop(struct node *n, uint64_t cut);
+
+/* ---- lease.c ---- */
+/* Extends or releases this node's pinned states, as the snapshot rows in group 0 require. */
+void snapshot_leases_tick(struct node *n);
 
 /* ---- session.c ---- */
 /* BEGIN ... COMMIT */

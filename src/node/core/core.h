@@ -178,6 +178,7 @@ struct node {
     struct list undumps; /* payloads of RESTORE that are being read (restore.c) */
     struct tasks *tasks; /* attempts of jobs' tasks here (job_task.c) */
     uint32_t pins;
+    struct snapshot_poll snapshot_poll;
     struct jobs *jobs; /* that are owned here, and what is asked about jobs (job_internal.h) */
     uint64_t txn_seq;
     uint64_t txn_clock; /* the greatest age given or heard of: ms since 1970 << 20, and a count */

@@ -56,6 +56,11 @@ struct leave { /* of a node that stops (leave.c) */
     uint64_t asked; /* commands of peers, at the last look */
 };
 
+struct snapshot_poll { /* the periodic read of snapshot leases (coord/lease.c) */
+    uint64_t next_at, asked_at;
+    bool pending;
+};
+
 struct append_mark { /* which of a group's appends a log record was */
     uint64_t log_lsn, lsn;
     uint64_t position; /* of an entry; 0: something else */

@@ -1,5 +1,5 @@
-/* SNAPSHOT CREATE, LIST, INFO, DROP, SPLITS, SCAN, PART (docs/SNAPSHOTS.md). What there is is said
- * by rows in group 0; what is in it, by the states that this node keeps (pin.c). */
+/* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/SNAPSHOTS.md). What there is
+ * is said by rows in group 0; what is in it, by the states that this node keeps (pin.c). */
 #include "node/coord/snapshot.h"
 #include "base/mem.h"
 #include "node/front/local.h"
@@ -24,12 +24,10 @@ static bool get_name(const struct cmd_args *a, uint64_t *cut, struct reply *out)
     return false;
 }
 
-static bool get_ttl(const struct cmd_args *a, uint64_t *ttl_ms, struct reply *out)
+static bool get_seconds(struct bytes text, uint64_t *ttl_ms, struct reply *out)
 {
     int64_t s;
-    *ttl_ms = TTL_DEFAULT_MS;
-    if (a->count == 2) return true;
-    if (a->count != 4 || !bytes_equal_nocase(a->v[2], "ttl") || !bytes_to_i64(a->v[3], &s)) {
+    if (!bytes_to_i64(text, &s)) {
         reply_error(out, ERR_SYNTAX);
         return false;
     }
@@ -40,6 +38,16 @@ static bool get_ttl(const struct cmd_args *a, uint64_t *ttl_ms, struct reply *ou
     }
     *ttl_ms = (uint64_t)s * 1000;
     return true;
+}
+
+static bool get_ttl(const struct cmd_args *a, uint64_t *ttl_ms, struct reply *out)
+{
+    *ttl_ms = TTL_DEFAULT_MS;
+    if (a->count == 2) return true;
+    if (a->count == 4 && bytes_equal_nocase(a->v[2], "ttl"))
+        return get_seconds(a->v[3], ttl_ms, out);
+    reply_error(out, ERR_SYNTAX);
+    return false;
 }
 
 /* "100-199": the first and the last slot. */
@@ -99,21 +107,24 @@ static struct request *parent(struct client *c, const struct command *cmd, const
     return r;
 }
 
-/* Asks for the row, or that it go. */
-static void inquire(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    bool drop, struct reply *out,
+/* Sends GET, DROP or RENEW for the client's snapshot to group 0, and passes the row to `take`.
+ * ttl_ms is 0 except for RENEW. */
+static void inquire(struct local *l, const char *verb, uint64_t ttl_ms,
                     void (*take)(struct inquiry *q, const struct cut_snapshot *s,
                                  struct reply *out))
 {
     uint64_t cut;
-    if (!get_name(a, &cut, out)) return;
+    if (!get_name(l->a, &cut, l->out)) return;
     struct inquiry *q = mem_zalloc(sizeof *q);
-    struct buf number = {0};
-    *q = (struct inquiry){c->node, parent(c, cmd, a), cut, take};
-    buf_u64(&number, cut);
-    call_ask(c->node, 0, drop ? "synod|snapshot" : "synod|snapshot-read",
-             (struct bytes[]){drop ? BYTES("DROP") : BYTES("GET"), buf_bytes(&number)}, 2, came, q);
-    buf_deinit(&number);
+    struct buf numbers = {0};
+    *q = (struct inquiry){l->n, parent(l->c, l->cmd, l->a), cut, take};
+    buf_u64(&numbers, cut);
+    buf_u64(&numbers, ttl_ms);
+    struct bytes arg[] = {bytes_str(verb), bytes_of(numbers.data, 8),
+                          bytes_of(numbers.data + 8, 8)};
+    call_ask(l->n, 0, strcmp(verb, "GET") == 0 ? "synod|snapshot-read" : "synod|snapshot", arg,
+             ttl_ms ? 3 : 2, came, q);
+    buf_deinit(&numbers);
 }
 
 static void put_none(struct reply *out)
@@ -151,6 +162,15 @@ static void take_drop(struct inquiry *q, const struct cut_snapshot *s, struct re
 {
     reply_i64(out, s != NULL);
     if (s) cut_drop(q->node, q->cut);
+}
+
+static void take_renew(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+{
+    (void)q;
+    if (s)
+        reply_ok(out);
+    else
+        put_none(out);
 }
 
 static void listed(void *ctx, struct outcome got)
@@ -235,7 +255,7 @@ static void splits(struct local *l)
     if (!bytes_to_i64(l->a->v[3], &wanted) || wanted < 1 || wanted > SPLITS_MAX)
         reply_errorf(l->out, "ERR there may be 1 to %d splits", SPLITS_MAX);
     else
-        inquire(l->c, l->cmd, l->a, false, l->out, take_splits);
+        inquire(l, "GET", 0, take_splits);
 }
 
 /* ---- scan ---- */
@@ -491,16 +511,24 @@ static void create(struct local *l)
 
 static void info(struct local *l)
 {
-    inquire(l->c, l->cmd, l->a, false, l->out, take_info);
+    inquire(l, "GET", 0, take_info);
 }
 
 static void drop(struct local *l)
 {
-    inquire(l->c, l->cmd, l->a, true, l->out, take_drop);
+    inquire(l, "DROP", 0, take_drop);
+}
+
+static void renew(struct local *l)
+{
+    uint64_t ttl_ms;
+    if (get_seconds(l->a->v[3], &ttl_ms, l->out)) inquire(l, "RENEW", ttl_ms, take_renew);
 }
 
 const struct local_row snapshot_locals[] = {
-    {"snapshot|create", create}, {"snapshot|databases", databases}, {"snapshot|drop", drop},
-    {"snapshot|info", info},     {"snapshot|list", list},           {"snapshot|part", part},
-    {"snapshot|scan", scan},     {"snapshot|splits", splits},       {0},
+    {"snapshot|create", create}, {"snapshot|databases", databases},
+    {"snapshot|drop", drop},     {"snapshot|info", info},
+    {"snapshot|list", list},     {"snapshot|part", part},
+    {"snapshot|renew", renew},   {"snapshot|scan", scan},
+    {"snapshot|splits", splits}, {0},
 };

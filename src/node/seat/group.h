@@ -201,6 +201,7 @@ struct pin {
     struct list link; /* group->pins */
     struct group *group;
     uint64_t cut, position, expires_at;
+    uint64_t listed_by; /* if group 0 has no row for the snapshot after this time, none will come */
     uint16_t slot_lo, slot_hi;
     int64_t now_ms; /* of the entry: what has expired is the same wherever it is read */
     struct space_pin *state;

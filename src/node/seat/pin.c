@@ -2,10 +2,19 @@
  * kept from when the SNAP of its cut is applied, whether or not a cut comes of it: only the row in
  * group 0 makes it one, so that is asked for before anything is read. It goes with its time, when
  * the snapshot is dropped, when the replica leaves, and with the node's life: but a node that
- * starts again and applies the SNAP once more, for its store was older, keeps it again. */
+ * starts again and applies the SNAP once more, for its store was older, keeps it again.
+ *
+ * From CUT_LEASE_LEVEL on, the row in group 0 decides how long a state is kept (coord/lease.c). The
+ * pin's own deadline then matters only while group 0 cannot be reached. */
 #include "node/seat/seat.h"
 #include "base/mem.h"
 #include "redis/cut.h"
+
+/* A pin outlives its lease by this much, so that the node learns of a last-moment renewal even if
+ * group 0 has a failover just then. */
+#define PIN_GRACE_MS 20000
+/* A coordinator writes the snapshot's row within this time of the SNAP entry, or never. */
+#define PIN_LISTED_WITHIN_MS 30000
 
 struct pin *pin_find(const struct group *g, uint64_t cut)
 {
@@ -72,7 +81,10 @@ void pin_snap(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms)
                       .slot_hi = s->slot_hi,
                       .now_ms = s->entry_ms,
                       .state = space_pin_new(s->space)};
-    p->expires_at = io_now(n->io) + (ttl_ms < CUT_TTL_MAX_MS ? ttl_ms : CUT_TTL_MAX_MS) * MS;
+    if (ttl_ms > CUT_TTL_MAX_MS) ttl_ms = CUT_TTL_MAX_MS;
+    uint64_t now = io_now(n->io), grace_ms = node_level(n) >= CUT_LEASE_LEVEL ? PIN_GRACE_MS : 0;
+    p->expires_at = now + (ttl_ms + grace_ms) * MS;
+    p->listed_by = now + (ttl_ms < PIN_LISTED_WITHIN_MS ? ttl_ms : PIN_LISTED_WITHIN_MS) * MS;
     list_push(&g->pins, &p->link);
     n->pins++;
     note_snapped(g, cut);
@@ -87,6 +99,35 @@ void pins_look(struct group *g)
         struct pin *p = LIST_OF(l, struct pin, link);
         next = l->next;
         if (!p->dropped && group_due(g, p->expires_at)) pin_let_go(p);
+    }
+}
+
+static bool lease_find(struct bytes leases, uint64_t cut, uint64_t *remaining_ms)
+{
+    for (struct reader r = reader_of(leases); reader_left(&r) >= 16;) {
+        bool found = reader_u64(&r) == cut;
+        *remaining_ms = reader_u64(&r);
+        if (found) return true;
+    }
+    return false;
+}
+
+void pins_apply_leases(struct group *g, struct bytes leases, uint64_t asked_at)
+{
+    struct list *next;
+    for (struct list *l = g->pins.next; l != &g->pins; l = next) {
+        struct pin *p = LIST_OF(l, struct pin, link);
+        uint64_t remaining_ms;
+        next = l->next;
+        if (p->dropped) continue;
+        if (lease_find(leases, p->cut, &remaining_ms)) {
+            if (remaining_ms > CUT_TTL_MAX_MS) remaining_ms = CUT_TTL_MAX_MS;
+            uint64_t until = g->node->now + (remaining_ms + PIN_GRACE_MS) * MS;
+            if (p->expires_at < until && !MUTANT(MUTANT_PIN_NOT_RENEWED)) p->expires_at = until;
+            p->listed_by = 0;
+        } else if (asked_at >= p->listed_by && !MUTANT(MUTANT_PIN_ORPHANED)) {
+            pin_let_go(p);
+        }
     }
 }
 
