@@ -107,6 +107,7 @@ static bool open_state(struct node *n, char *error, size_t error_size)
     struct log_options options = {.segment_bytes = n->config.log_segment_bytes,
                                   .quota_bytes = log_quota(n),
                                   .spare_segments = 1,
+                                  .counter_start = n->config.age.counters,
                                   .synced = log_is_synced,
                                   .fatal = log_is_broken,
                                   .ctx = n};
@@ -169,6 +170,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->config = *config;
     config_defaults(&n->config);
     entry_bounds(n);
+    n->client_id = n->request_id = n->txn_seq = n->slow_id = config->age.counters;
+    n->state_round = (uint32_t)config->age.counters;
     snprintf(n->listen, sizeof n->listen, "%s", config->listen);
     snprintf(n->peer_address, sizeof n->peer_address, "%s", config->peer);
     snprintf(n->http, sizeof n->http, "%s", config->http ? config->http : "");

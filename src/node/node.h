@@ -90,17 +90,22 @@ struct node_config {
     uint64_t write_ns;   /* the same of what needs locks there, and a copy; 0: five times as much */
     uint32_t lease_ms;   /* 0: 400 */
     uint32_t drift_ppm;  /* 0: 5000 */
-    uint32_t heartbeat_ms;    /* 0: 50 */
-    uint32_t election_ms;     /* 0: 300 */
-    uint32_t campaigns_max;   /* groups of this node that campaign at once; 0: 128 */
-    uint32_t clients_max;     /* 0: 10000 */
-    uint32_t clients_limit;   /* no more may be asked for; 0: a million */
-    uint32_t job_slots;       /* attempts of jobs' tasks at once; 0: none */
-    const char *job_dir;      /* where their unnamed files are made; NULL: outputs stay in memory */
-    const char *job_program;  /* of a nursery of workers for users' Lua (job/nursery.h); NULL: Lua
-                                 runs in the node's own process */
-    uint64_t snapshot_rate;   /* bytes a second of each snapshot that is sent; 0: no limit */
-    size_t snapshot_chunk;    /* bytes of a chunk of one; 0: SNAPSHOT_CHUNK */
+    uint32_t heartbeat_ms;   /* 0: 50 */
+    uint32_t election_ms;    /* 0: 300 */
+    uint32_t campaigns_max;  /* groups of this node that campaign at once; 0: 128 */
+    uint32_t clients_max;    /* 0: 10000 */
+    uint32_t clients_limit;  /* no more may be asked for; 0: a million */
+    uint32_t job_slots;      /* attempts of jobs' tasks at once; 0: none */
+    const char *job_dir;     /* where their unnamed files are made; NULL: outputs stay in memory */
+    const char *job_program; /* of a nursery of workers for users' Lua (job/nursery.h); NULL: Lua
+                                runs in the node's own process */
+    uint64_t snapshot_rate;  /* bytes a second of each snapshot that is sent; 0: no limit */
+    size_t snapshot_chunk;   /* bytes of a chunk of one; 0: SNAPSHOT_CHUNK */
+    /* For tests, to make a new cluster look old; the same on all its nodes. */
+    struct node_age {
+        uint64_t counters;   /* counters that only rise start here instead of at 0 */
+        uint16_t replica_id; /* a founding group's next replica id; 0: the first free one */
+    } age;
     struct trace *trace;      /* where its last events go; NULL: a place of its own */
     const char *backend_name; /* for INFO: "io_uring", "epoll", "sim" */
 

@@ -194,7 +194,9 @@ static paxos_ballot next_ballot(const struct paxos *px)
     paxos_ballot top = px->promised > px->seen ? px->promised : px->seen;
     if (px->ballot > top) top = px->ballot;
     if (px->opt.config_id.born > top && !MUTANT(MUTANT_LOW_BALLOT)) top = px->opt.config_id.born;
-    return paxos_ballot_make(paxos_ballot_round(top) + 1, px->opt.replica);
+    uint64_t round = paxos_ballot_round(top);
+    if (round < px->opt.round_start) round = px->opt.round_start;
+    return paxos_ballot_make(round + 1, px->opt.replica);
 }
 
 static bool votes_suffice(const struct paxos *px)

@@ -269,6 +269,7 @@ struct paxos_options {
                                      to as much at random */
     uint16_t preferred; /* replica that campaigns first in a group that never promised anything; 0:
                            the lowest */
+    uint64_t round_start;    /* for tests: this replica's ballots have higher rounds */
     uint32_t window_entries; /* unchosen entries in flight at most (1 to PAXOS_WINDOW_MAX) */
     uint32_t window_bytes;   /* and their bytes (8 MiB); one entry is always allowed */
     uint32_t retain_bytes;   /* chosen entries kept for peers that are slightly behind (4 MiB) */

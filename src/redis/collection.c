@@ -1,5 +1,6 @@
 #include "redis/collection.h"
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "shard/keys.h"
 
 #define HEADS_SPARE 64 /* they seldom grow by more */
@@ -10,7 +11,10 @@ static void open(struct view *v, struct collection *c)
     c->o.string = c->was.string = (struct bytes){0};
     struct reader r = reader_of(buf_bytes(&c->heads));
     c->rows = (struct elements_rows){.view = v, .slot = c->o.slot, .objid = c->o.objid};
-    if (reader_left(&r)) c->rows.last = (uint32_t)reader_varint(&r);
+    if (reader_left(&r))
+        c->rows.last = reader_varint(&r);
+    else if (v->run_id_start)
+        c->rows.last = v->run_id_start;
     for (unsigned i = 0; i < COLLECTION_MAPS; i++) {
         c->map[i] = (struct elements){.rows = &c->rows};
         if (!reader_left(&r)) continue;
@@ -63,11 +67,20 @@ static void write_heads(struct collection *c)
     buf_deinit(&heads);
 }
 
+/* Nodes below ELEMENTS_LONG_ID_LEVEL would misread a long run id. */
+static bool ids_are_writable(const struct elements_rows *rows)
+{
+    return rows->last <= ELEMENTS_SHORT_ID_MAX || rows->view->level >= ELEMENTS_LONG_ID_LEVEL ||
+           MUTANT(MUTANT_RUN_ID_UNGATED);
+}
+
 void collection_end(struct collection *c)
 {
     bool changed = c->replaces || c->rows.changed.count;
     for (unsigned i = 0; i < COLLECTION_MAPS; i++)
         changed |= c->map[i].own.data && c->map[i].root.data == c->map[i].own.data;
+    if (!c->rows.view->missed && changed && !ids_are_writable(&c->rows))
+        view_refuse(c->rows.view, VIEW_NO_RUN_IDS);
     if (!c->rows.view->missed && changed) {
         c->o.count = collection_count(c);
         if (c->o.count) elements_write(&c->rows);

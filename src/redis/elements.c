@@ -42,14 +42,15 @@ static uint8_t *blob_write(uint8_t *at, struct bytes s)
 }
 
 struct below { /* what an inner run says of a run */
-    uint32_t id;
+    uint64_t id;
     uint64_t count;
 };
 
 static inline struct below below_read(struct bytes value)
 {
     struct reader r = reader_of(value);
-    struct below b = {.id = (uint32_t)reader_varint(&r)};
+    struct below b = {.id = reader_varint(&r)};
+    if (MUTANT(MUTANT_RUN_ID_32)) b.id = (uint32_t)b.id;
     b.count = reader_varint(&r);
     ASSERT(!r.bad && b.id != ROOT && b.count);
     return b;
@@ -65,10 +66,26 @@ static void below_put(struct buf *out, struct bytes key, struct below b)
 
 /* ---- runs ---- */
 
-static void row_key(const struct elements_rows *r, uint32_t id, struct buf *key)
+#define NAME_SHORT  4 /* bytes of a run's key after the object's prefix */
+#define NAME_LONG   12
+#define ROW_KEY_MAX (KEYS_SUB_HEAD + NAME_LONG)
+
+void elements_row_key(struct buf *out, uint16_t slot, uint64_t objid, uint64_t id)
 {
-    uint8_t name[4] = {(uint8_t)(id >> 24), (uint8_t)(id >> 16), (uint8_t)(id >> 8), (uint8_t)id};
-    keys_sub(key, r->slot, r->objid, bytes_of(name, sizeof name));
+    uint8_t name[NAME_LONG] = {0xff, 0xff, 0xff, 0xff};
+    size_t size = id > ELEMENTS_SHORT_ID_MAX ? NAME_LONG : NAME_SHORT;
+    be64_put(name + NAME_LONG - 8, id);
+    keys_sub(out, slot, objid, bytes_of(name + NAME_LONG - size, size));
+}
+
+bool elements_row_id(struct bytes key, uint64_t *id)
+{
+    bool is_short = key.size == KEYS_SUB_HEAD + NAME_SHORT;
+    if ((!is_short && key.size != ROW_KEY_MAX) || key.data[2] != KEYS_SUB) return false;
+    *id = be64_get(key.data + key.size - 8);
+    if (is_short) *id &= ELEMENTS_SHORT_ID_MAX;
+    return is_short ||
+           (*id > ELEMENTS_SHORT_ID_MAX && be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
 }
 
 static void miss_all(const struct elements_rows *r)
@@ -81,16 +98,16 @@ static void miss_all(const struct elements_rows *r)
 }
 
 /* *own: its copy in `changed`, if there is one. */
-static bool run_load(struct elements *e, uint32_t id, struct bytes *run, struct buf **own)
+static bool run_load(struct elements *e, uint64_t id, struct bytes *run, struct buf **own)
 {
     struct elements_rows *r = e->rows;
     *own = map_get(&r->changed, id);
     if (*own) return *run = buf_bytes(*own), true;
 
-    uint8_t room[KEYS_SUB_HEAD + 4];
+    uint8_t room[ROW_KEY_MAX];
     struct buf key = {room, 0, sizeof room};
     ASSERT(r->objid);
-    row_key(r, id, &key);
+    elements_row_key(&key, r->slot, r->objid, id);
     enum view_result got = view_get(r->view, buf_bytes(&key), run);
     ASSERT(got != VIEW_ABSENT); /* the engine checks its checksums: it returns what we wrote */
     if (got == VIEW_MISS && r->whole) miss_all(r);
@@ -98,7 +115,7 @@ static bool run_load(struct elements *e, uint32_t id, struct bytes *run, struct 
 }
 
 /* A run in memory of its own. */
-static struct buf *run_own(struct elements *e, uint32_t id, struct bytes run)
+static struct buf *run_own(struct elements *e, uint64_t id, struct bytes run)
 {
     if (id == ROOT) {
         if (!e->own.data || run.data != e->own.data) {
@@ -116,20 +133,19 @@ static struct buf *run_own(struct elements *e, uint32_t id, struct bytes run)
     return own;
 }
 
-static struct buf *run_new(struct elements *e, struct bytes run, uint32_t *id)
+static struct buf *run_new(struct elements *e, struct bytes run, uint64_t *id)
 {
-    ASSERT(e->rows->last < UINT32_MAX);
     *id = ++e->rows->last;
     return run_own(e, *id, run);
 }
 
-static void run_drop(struct elements *e, uint32_t id)
+static void run_drop(struct elements *e, uint64_t id)
 {
     buf_clear(run_own(e, id, (struct bytes){0}));
 }
 
 /* Level l's run becomes this one of `changed`. */
-static void stand_in(struct elements_place *p, unsigned l, uint32_t id, struct buf *own)
+static void stand_in(struct elements_place *p, unsigned l, uint64_t id, struct buf *own)
 {
     p->level[l].id = id;
     p->level[l].own = own;
@@ -199,7 +215,7 @@ void elements_rows_deinit(struct elements_rows *r)
 
 static int by_id(const void *a, const void *b)
 {
-    uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
     return (x > y) - (x < y);
 }
 
@@ -208,19 +224,19 @@ void elements_write(struct elements_rows *r)
 {
     uint32_t count = (uint32_t)r->changed.count, n = 0;
     if (!count) return;
-    uint32_t *ids = mem_alloc(count * sizeof *ids);
-    uint8_t room[KEYS_SUB_HEAD + 4];
+    uint64_t *ids = mem_alloc(count * sizeof *ids);
+    uint8_t room[ROW_KEY_MAX];
     struct buf key = {room, 0, sizeof room};
     size_t at = 0;
     uint64_t id;
     void *run;
 
-    while (map_next(&r->changed, &at, &id, &run)) ids[n++] = (uint32_t)id;
+    while (map_next(&r->changed, &at, &id, &run)) ids[n++] = id;
     qsort(ids, count, sizeof *ids, by_id);
     if (!r->objid) r->objid = view_new_objid(r->view);
     for (uint32_t i = 0; i < count; i++) {
         const struct buf *b = map_get(&r->changed, ids[i]);
-        row_key(r, ids[i], &key);
+        elements_row_key(&key, r->slot, r->objid, ids[i]);
         if (b->size)
             view_put(r->view, buf_bytes(&key), buf_bytes(b));
         else
@@ -548,7 +564,7 @@ bool elements_insert(struct elements *e, struct elements_place *p, struct bytes 
 bool elements_append(struct elements *e, struct elements_place *p, struct bytes key,
                      struct bytes value)
 {
-    uint32_t last = e->rows->last;
+    uint64_t last = e->rows->last;
     if (!view_work(e->rows->view, APPEND_NS)) return false;
     insert(e, p, key, value);
     ASSERT(p->rank + 1 == e->count);
@@ -621,7 +637,7 @@ static bool lower(struct elements *e)
         struct bytes run;
         struct buf *own;
         if (only.end < e->root.size) return true;
-        uint32_t id = below_read(only.value).id;
+        uint64_t id = below_read(only.value).id;
         if (!run_load(e, id, &run, &own)) return false;
         if (run.size > (e->depth > 1 ? ELEMENTS_INNER : ELEMENTS_RUN)) return true;
         struct buf root = buf_copy(run);

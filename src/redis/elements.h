@@ -7,7 +7,8 @@
  * and ends cost a few short rows, and so does a change, whatever the size.
  *
  * The topmost run, the *root*, lies in the record of the map's owner; so a small map is one record.
- * Each other run is a row, 's' objid id:4 (shard/keys.h). Several maps may share an object's rows.
+ * Each other run is a row (elements_row_key). Several maps may share an object's rows. Run ids have
+ * 64 bits and are never reused.
  *
  * A map whose keys are all empty is a sequence, addressed by rank alone.
  *
@@ -24,12 +25,22 @@
 #define ELEMENTS_INNER 256u /* ... of runs */
 #define ELEMENTS_DEPTH 24   /* levels of runs; each inner one has at least two entries below */
 
+/* Run ids above ELEMENTS_SHORT_ID_MAX may be written from this cluster level on. */
+#define ELEMENTS_LONG_ID_LEVEL 3
+#define ELEMENTS_SHORT_ID_MAX  UINT32_MAX
+
+/* Clears `out` and writes the engine key of a run: 's' objid (shard/keys.h), then id:4, or for a
+ * long id 0xffffffff id:8. Keys sort in the order of their ids. */
+void elements_row_key(struct buf *out, uint16_t slot, uint64_t objid, uint64_t id);
+/* The inverse, for the id. Returns false if `key` does not have the shape of a run's key. */
+bool elements_row_id(struct bytes key, uint64_t *id);
+
 /* Where an object's runs are, and what of them a command has changed. */
 struct elements_rows {
     struct view *view;
     uint16_t slot;
     uint64_t objid;     /* 0: it has no rows yet; elements_write gives it one */
-    uint32_t last;      /* id of the newest run */
+    uint64_t last;      /* id of the newest run */
     bool whole;         /* set by who is about to read most of it: rows are fetched together */
     struct map changed; /* id -> struct buf; empty: the run is gone */
 };
@@ -45,7 +56,7 @@ struct elements {
 /* A place in a map, before an entry or at the end. Void after a change, but the change's own. */
 struct elements_place {
     struct {
-        uint32_t id;
+        uint64_t id;
         struct bytes run;
         struct buf *own; /* the run in `changed`; NULL: not there, or not looked up */
         size_t at;

@@ -62,6 +62,18 @@ static struct bytes bind_value(struct binding *b, struct bytes key, struct bytes
     return buf_bytes(&b->value);
 }
 
+bool made_needs_objids(struct bytes effects)
+{
+    struct effect e;
+    struct object o;
+    for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
+        if (made_id(e.key)) return true;
+        if (e.op == EFFECT_PUT && object_decode(e.key, e.value, &o) && o.objid >= MADE_OBJIDS)
+            return true;
+    }
+    return false;
+}
+
 static void take_effect(struct binding *b, const struct effect *e)
 {
     struct bytes key = bind_key(b, e->key);

@@ -15,6 +15,8 @@ bool made_sound(struct bytes effects);
  * count for each database that they write to; the view is left in one of these. False: it missed.
  */
 bool made_take(struct view *v, struct bytes effects);
+/* Returns true if made_take would need a new object id for these effects. */
+bool made_needs_objids(struct bytes effects);
 
 /* Nobody sees the rows of a new object before its key names it. So they are written ahead of the
  * other effects, some at a time, as the pieces of a long string are (redis/content.h), and go by

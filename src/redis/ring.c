@@ -507,6 +507,13 @@ static void group_move(struct change *c, struct ring_group *g, const struct cmd_
         return;
     }
     if (!node_of(c, from, &old)) return;
+    if (!ring_can_add_replica(&g->config)) {
+        reply_errorf(c->out,
+                     "REFUSED group %u has used all its replica ids, so its replicas cannot be "
+                     "moved; see docs/LIMITS.md",
+                     g->id);
+        return;
+    }
     if (n.witness != old.witness) {
         reply_errorf(c->out, "REFUSED node %u is a witness, and the replica to be moved %s",
                      n.witness ? n.id : old.id, n.witness ? "is none" : "stays one");

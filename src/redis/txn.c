@@ -241,8 +241,19 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         v->refused = VIEW_EFFECTS_TOO_LARGE;
         return;
     }
+    if (v->objids_exhausted && made_needs_objids(r.effects)) {
+        v->refused = VIEW_NO_OBJIDS;
+        return;
+    }
     row_put(v, id_of(a), a->v[4]);
     reply_ok(out);
+}
+
+/* A prepared transaction must be able to commit, so it may use the reserve of object ids. */
+static void commit_effects(struct view *v, struct bytes effects)
+{
+    v->objids_exhausted = false;
+    (void)made_take(v, effects);
 }
 
 /* Only what is prepared here can be committed here, and only once. */
@@ -259,7 +270,7 @@ void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
         struct txn_record decided = r;
         decided.state = TXN_DECIDED;
         txn_record_put(&record, &decided);
-        (void)made_take(v, r.effects);
+        commit_effects(v, r.effects);
         row_put(v, o->id, buf_bytes(&record));
         buf_deinit(&record);
     }
@@ -280,7 +291,7 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
     if (o && o->state == LOCK_PREPARED) {
         bool sound = txn_record_get(o->record, &r);
         ASSERT(sound);
-        if (commit) (void)made_take(v, r.effects);
+        if (commit) commit_effects(v, r.effects);
         row_del(v, o->id);
     }
     reply_ok(out);

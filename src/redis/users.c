@@ -100,6 +100,8 @@ static bool set(struct users *all, struct bytes name, struct bytes rules, struct
                     "are not " USERS_RESCUE,
                     USER_NAME_MAX);
     if (!u && all->count == USERS_MAX) return FAIL("There are %d users at most", USERS_MAX);
+    if (!u && all->last_id >= USERS_ID_MAX)
+        return FAIL("All user ids are used, so no user can be created; change an existing user");
     if (!u) u = add(all, ++all->last_id, name);
     if (!user_apply(u, rules, why)) return false;
     user_describe(u, &text);

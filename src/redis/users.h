@@ -12,6 +12,7 @@
 
 #define USERS_MAX       1000
 #define USERS_BYTES_MAX (256u << 10)
+#define USERS_ID_MAX    (UINT32_MAX - 2) /* ids are never reused; the two above are reserved */
 #define USERS_NEAR      64
 #define USERS_RESCUE    "synod-rescue" /* a name that none of them has */
 

@@ -1,4 +1,5 @@
 #include "ring/ring.h"
+#include "base/mutant.h"
 
 const char *ring_node_state_name(uint8_t state)
 {
@@ -12,6 +13,11 @@ bool ring_group_is_target(const struct ring_group *g, uint16_t node)
     for (int i = 0; i < g->target_count; i++)
         if (g->target[i] == node) return true;
     return false;
+}
+
+bool ring_can_add_replica(const struct paxos_config *c)
+{
+    return c->next_replica < RING_REPLICA_ID_END || MUTANT(MUTANT_REPLICA_ID_UNCHECKED);
 }
 
 bool ring_group_changes(const struct ring_group *g)

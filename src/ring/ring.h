@@ -120,6 +120,14 @@ uint64_t ring_row_epoch(const struct ring_row *row);
 
 /* ---- facts ---- */
 
+/* Replica ids are part of ballots and are never reused. A group issues ids below
+ * RING_REPLICA_ID_END; the rest is kept so that `synod group recover`, which skips that many, still
+ * works once. */
+#define RING_REPLICA_IDS_SKIPPED 256
+#define RING_REPLICA_ID_END      (UINT16_MAX - RING_REPLICA_IDS_SKIPPED)
+/* Returns true if the group has a replica id left for a new member. */
+bool ring_can_add_replica(const struct paxos_config *c);
+
 static inline bool ring_node_lives(const struct ring_node *n)
 {
     return n->state == RING_NODE_SERVING || n->state == RING_NODE_DRAINING;

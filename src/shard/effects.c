@@ -48,9 +48,9 @@ void effects_seal(struct buf *out, bool on)
     buf_u8(out, on);
 }
 
-void effects_merge(struct buf *out, uint32_t group, uint64_t sealed)
+void effects_merge(struct buf *out, uint32_t group, uint64_t sealed, bool dense_ids)
 {
-    buf_u8(out, EFFECT_MERGE);
+    buf_u8(out, dense_ids ? EFFECT_MERGE_DENSE : EFFECT_MERGE);
     buf_u32(out, group);
     buf_u64(out, sealed);
 }
@@ -95,7 +95,10 @@ int effects_next(struct reader *r, struct effect *e)
         e->sealed = reader_u8(r);
         if (e->sealed > 1) return -1;
         break;
+    case EFFECT_MERGE_DENSE:
     case EFFECT_MERGE:
+        e->dense_ids = e->op == EFFECT_MERGE_DENSE;
+        e->op = EFFECT_MERGE;
         e->group = reader_u32(r);
         e->sealed = reader_u64(r);
         break;

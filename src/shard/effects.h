@@ -4,7 +4,7 @@
  *   op:1 then  PUT: key blob, value blob · DEL: key blob · TRASH: prefix blob · WIPE: nothing ·
  *              COUNT: slot:2, zigzag varint · SPLIT: group:4, at:2, config blob ·
  *              SEAL: on:1 · MERGE: group:4, sealed:8 · SNAP: cut:8, ttl_ms:8 ·
- *              COUNT_IN: db:1, then as COUNT, which is of database 0
+ *              COUNT_IN: db:1, then as COUNT, which is of database 0 · MERGE_DENSE: as MERGE
  *
  * (blob: LEB128 length, bytes.) Counts travel as differences, never as sums. SPLIT, SEAL and MERGE
  * are alone in their entries. A SPLIT names the new group's configuration, for replicas may know a
@@ -25,8 +25,10 @@ enum effect_op {
     EFFECT_SEAL,
     EFFECT_MERGE,
     EFFECT_SNAP,
-    EFFECT_COUNT_IN /* is read as a COUNT */
+    EFFECT_COUNT_IN,   /* is read as a COUNT */
+    EFFECT_MERGE_DENSE /* is read as a MERGE with dense_ids */
 };
+#define EFFECT_MERGE_DENSE_LEVEL 3
 
 struct effect {
     uint8_t op;
@@ -34,6 +36,7 @@ struct effect {
     uint16_t slot; /* SPLIT: where the new group begins */
     uint32_t group;
     uint64_t sealed; /* MERGE: where the other group was sealed; SEAL: 1, or 0 to open it again */
+    bool dense_ids;  /* MERGE: the merged group skips no more object ids than it must */
     uint64_t cut;    /* SNAP */
     uint64_t ttl_ms; /* SNAP; 0: what was kept for it is let go of */
     int64_t delta;
@@ -47,7 +50,7 @@ void effects_wipe(struct buf *out);
 void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);
 void effects_seal(struct buf *out, bool on);
-void effects_merge(struct buf *out, uint32_t group, uint64_t sealed);
+void effects_merge(struct buf *out, uint32_t group, uint64_t sealed, bool dense_ids);
 void effects_snap(struct buf *out, uint64_t cut, uint64_t ttl_ms);
 
 static inline bool effect_is_alone(const struct effect *e)

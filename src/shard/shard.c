@@ -404,6 +404,15 @@ static void slots_grow(struct shard *s, uint16_t slot_hi)
     s->slot_hi = slot_hi;
 }
 
+/* Raises the base so that the next object id is above those of the right neighbour. The old rule,
+ * for entries without dense_ids, leaves out that this group's own position is added to the base. */
+static void objids_merge(struct shard *s, const struct shard_record *right, bool dense_ids)
+{
+    uint64_t used = right->objid_base + right->sealed;
+    uint64_t position = dense_ids && !MUTANT(MUTANT_MERGE_SKIPS_IDS) ? s->applied : 0;
+    if (s->objid_base + position < used) s->objid_base = used - position;
+}
+
 /* All replicas find the same there: a sealed group's state does not change. Object ids go on above
  * those of both groups. */
 static bool shard_merge(struct shard *s, const struct effect *e)
@@ -415,7 +424,7 @@ static bool shard_merge(struct shard *s, const struct effect *e)
     if (good) {
         slots_grow(s, r.slot_hi);
         counts_take(s, &r, counts);
-        if (s->objid_base < r.objid_base + r.sealed) s->objid_base = r.objid_base + r.sealed;
+        objids_merge(s, &r, e->dense_ids);
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
         if (r.trail.origin == SHARD_ORIGIN) s->trail.sum += hash_mix(r.trail.sum);
@@ -611,6 +620,7 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     ASSERT(s->next > 0);
     view_begin(v, &src, wall_ms > s->now_ms ? wall_ms : s->now_ms, random,
                objid_first(s) | s->objects, s->slot_lo, s->slot_hi);
+    v->objids_exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
     v->mixed = tally_is_mixed(&s->tally);
     v->effects_max = s->effects_max;
     v->config = buf_bytes(&s->config);
@@ -645,6 +655,8 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
     task_run(s, v, task);
     if (v->objid_next - objid_first(s) > SHARD_OBJECTS_MAX && !v->refused)
         v->refused = VIEW_EFFECTS_TOO_LARGE;
+    if (v->objids_exhausted && v->objid_next != (objid_first(s) | s->objects) && !v->refused)
+        v->refused = VIEW_NO_OBJIDS;
     *saw = source.saw;
     if (source.failed) return SHARD_FAILED;
     if (v->refused) return SHARD_REFUSED;

@@ -40,9 +40,12 @@
 
 #define SHARD_BATCH_MAX   (1u << 20)  /* effects of one entry, before the last command is added */
 #define SHARD_EFFECTS_MAX (48u << 20) /* effects of one command */
-#define SHARD_OBJECTS_MAX 0xffffu     /* collections one entry may create */
-#define SHARD_MARKS       8
-#define SHARD_MARK_EVERY  1024 /* positions */
+/* The highest objid_base + position at which objects are created. Object ids must stay below 2^63
+ * (redis/made.h); the gap up to 2^47 is for transactions that are already prepared. */
+#define SHARD_OBJID_POSITION_MAX ((1ull << 47) - (1ull << 40))
+#define SHARD_OBJECTS_MAX        0xffffu /* collections one entry may create */
+#define SHARD_MARKS              8
+#define SHARD_MARK_EVERY         1024 /* positions */
 
 struct shard {
     uint32_t group;

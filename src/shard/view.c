@@ -44,6 +44,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->dbs_written = 0;
     prng_init(&v->random, random_seed);
     v->objid_next = objid_next;
+    v->objids_exhausted = false;
+    v->run_id_start = 0;
     v->slot_lo = slot_lo;
     v->slot_hi = slot_hi;
     buf_clear(&v->effects);
@@ -300,7 +302,7 @@ void view_merge(struct view *v, uint32_t group, uint64_t sealed)
 {
     if (v->missed) return;
     ASSERT(v->effects.size == 0);
-    effects_merge(&v->effects, group, sealed);
+    effects_merge(&v->effects, group, sealed, v->level >= EFFECT_MERGE_DENSE_LEVEL);
     v->alone = true;
 }
 

@@ -36,7 +36,9 @@ enum view_refusal {
     VIEW_SEALED, /* set by the shard: the group is about to be taken over by its left neighbour */
     VIEW_LONG,   /* it works for longer than work_max */
     VIEW_LOCKED, /* set by the runner: a transaction has a key that was touched; once it is free */
-    VIEW_WAITS,  /* there is nothing for it yet: once one of its keys is written (redis/await.h) */
+    VIEW_NO_RUN_IDS, /* a collection needs a run id that the cluster's level does not allow */
+    VIEW_NO_OBJIDS,  /* the group has used all object ids */
+    VIEW_WAITS, /* there is nothing for it yet: once one of its keys is written (redis/await.h) */
 };
 
 struct view;
@@ -75,6 +77,8 @@ struct view {
     int64_t keys; /* live keys of the database in the group when the evaluation began (DBSIZE) */
     struct prng random;
     uint64_t objid_next;       /* next free object id */
+    bool objids_exhausted;     /* set by the shard: an evaluation that takes an id is refused */
+    uint64_t run_id_start;     /* for tests: a new collection numbers its runs above this */
     uint16_t slot_lo, slot_hi; /* slots [lo, hi) that this view covers (the group's) */
     struct bytes config;       /* the group's, for a split; empty after view_begin */
     size_t effects_max;        /* bytes; view_begin sets no bound (SIZE_MAX) */

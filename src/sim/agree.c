@@ -39,7 +39,7 @@ bool agree_configured(const struct agreement *a, uint32_t group, uint64_t positi
 {
     const struct chain *c = &a->chain[group];
     const struct agreed *e = entry_at(c, position);
-    return position == c->start || (e && e->kind == PAXOS_CONFIG && e->valid);
+    return position == c->start_id.position || (e && e->kind == PAXOS_CONFIG && e->valid);
 }
 
 /* ---- entries ---- */
@@ -211,9 +211,12 @@ void agree_replica(struct member *m, enum node_replica_event what, uint32_t grou
     state_is(m, group, position, last_valid);
 }
 
-void agree_init(struct agreement *a, uint32_t groups)
+void agree_init(struct agreement *a, uint32_t groups, uint64_t start_position)
 {
-    for (uint32_t g = 0; g < groups; g++) a->chain[g].known = true;
+    for (uint32_t g = 0; g < groups; g++) {
+        a->chain[g].known = true;
+        a->chain[g].start = a->chain[g].last = start_position;
+    }
 }
 
 void agree_deinit(struct agreement *a)

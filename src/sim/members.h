@@ -192,7 +192,8 @@ void shim_open(struct member *m); /* the engine of its next life */
 void shim_close(struct member *m);
 
 /* agree.c */
-void agree_init(struct agreement *a, uint32_t groups); /* those that are founded */
+void agree_init(struct agreement *a, uint32_t groups,
+                uint64_t start_position); /* those that are founded */
 void agree_replica(struct member *m, enum node_replica_event what, uint32_t group, uint16_t replica,
                    uint64_t position, struct paxos_id last_valid);
 /* Was the entry there a configuration that came into force, or is it the group's first? */

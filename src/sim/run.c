@@ -3,6 +3,7 @@
 #include "sim/listen.h"
 
 #include "node/wire/wire.h"
+#include "ring/ring.h"
 #include "sim/append.h"
 #include "sim/bank.h"
 #include "sim/cuts.h"
@@ -90,6 +91,22 @@ static void draw_elastic(struct sim *s)
     SIM_COUNT(s, elastic);
 }
 
+/* In three runs of eight the counters start just below 2^16, 2^31 or 2^32 (docs/LIMITS.md). A short
+ * distance lets slow counters cross, such as restarts; a long one lets fast ones cross in mid-run.
+ * The dice are a hash of the seed, so that the other runs are the same as without this knob. */
+static void draw_age(struct sim *s)
+{
+    static const unsigned bits[] = {16, 31, 32}, distance[] = {2, 3, 6, 40, 300};
+    struct sim_cover *cover = &s->result->cover;
+    uint64_t dice = hash_mix(s->options.seed ^ 0x616765), kind = dice % 8;
+    if (kind >= 3) return;
+    s->knobs.age.counters = (1ull << bits[kind]) - distance[dice / 8 % 5];
+    s->knobs.age.replica_id = kind ? (1u << 15) - 2 : RING_REPLICA_ID_END - 1000;
+    cover->counters_16 += kind == 0;
+    cover->counters_31 += kind == 1;
+    cover->counters_32 += kind == 2;
+}
+
 static void draw_knobs(struct sim *s)
 {
     uint64_t dice = draw(s, 0, 99);
@@ -97,6 +114,7 @@ static void draw_knobs(struct sim *s)
     s->founded_groups = s->groups = (uint32_t)PICK(s, 1, 1, 2, 3, 4, 8);
     s->nodes = s->founders;
     draw_elastic(s);
+    draw_age(s);
     s->clients_host = s->nodes;
     struct node_config *c = &s->knobs;
     c->snapshot_chunk = (size_t)PICK(s, 0, 300, 2000, 30000);
@@ -343,7 +361,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     draw_knobs(s);
     s->w = world_make(s);
     members_init(s);
-    agree_init(&s->agreement, s->groups);
+    agree_init(&s->agreement, s->groups, s->knobs.age.counters);
     s->nemesis = nemesis_new(s);
     s->operator= operator_new(s);
     s->workload = workload_new(s);
@@ -366,6 +384,9 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
         s->founders, s->nodes - s->founders, s->witness ? " (one a witness)" : "", s->groups,
         s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum", s->knobs.lease_ms,
         s->knobs.election_ms, s->knobs.heartbeat_ms, s->knobs.drift_ppm);
+    if (s->knobs.age.counters)
+        world_say(s->w, s->clients_host, "counters start at %llu, replica ids at %u",
+                  (unsigned long long)s->knobs.age.counters, s->knobs.age.replica_id);
     nemesis_start(s->nemesis);
     run_for(s, (options->ticks ? options->ticks : TICKS_DEFAULT) * MILLISECOND);
 

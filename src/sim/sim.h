@@ -76,6 +76,7 @@ struct sim_options {
                                         X(writes) X(swaps) X(adds) X(breadth) X(pipelined)         \
                                             X(reconnects) X(undecided)                                        \
     X(store_error) X(store_ended) X(rot) X(mends)                                                  \
+    X(counters_16) X(counters_31) X(counters_32) /* runs that start just below 2^16, ... */        \
     X(elastic) X(witnesses) X(witness_votes) X(last_copies)                                        \
     X(joins) X(joined) X(join_refused) X(wipes) X(repairs) X(missed) X(removed)                    \
         X(births) X(drops) X(snapshots) X(installed) X(resumed) X(configs) X(learners) X(leavers)  \

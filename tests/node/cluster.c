@@ -152,6 +152,7 @@ static void join(struct cluster *c, uint32_t node, uint32_t through, bool witnes
     member_init(c, node);
     c->member[node].config.join = c->member[through].peer;
     c->member[node].config.witness = witness;
+    c->member[node].config.age = c->member[through].config.age;
     c->member[node].config.log_segment_bytes = c->member[through].config.log_segment_bytes;
     c->member[node].config.log_quota_bytes = c->member[through].config.log_quota_bytes;
     cluster_start(c, node);
@@ -190,6 +191,7 @@ static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
         c->member[i].config.log_quota_bytes = knobs->log_quota_bytes;
         c->member[i].config.memory_bytes = knobs->memory_bytes;
         c->member[i].config.hold_level = knobs->hold_level;
+        c->member[i].config.age = knobs->age;
         c->member[i].config.replicas = replicas;
         cluster_start(c, i);
     }
@@ -207,6 +209,13 @@ void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint3
 {
     found(c, nodes, groups, replicas,
           &(struct node_config){.log_segment_bytes = 1u << 20, .hold_level = true});
+}
+
+void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age,
+                       bool held)
+{
+    found(c, nodes, groups, 0,
+          &(struct node_config){.log_segment_bytes = 256u << 10, .hold_level = held, .age = age});
 }
 
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)

@@ -53,6 +53,9 @@ void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint
 void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 /* The same, of nodes that keep to the level before. */
 void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
+/* The same, of nodes whose counters start at `age`; `held` keeps them to the level before. */
+void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age,
+                       bool held);
 void cluster_deinit(struct cluster *c);
 void cluster_start(struct cluster *c, uint32_t node); /* nodes are counted from 0 here */
 /* One more, with an empty disk; it joins through another. */

@@ -59,7 +59,7 @@ foreach name : ['databases', 'guard', 'leave', 'pubsub', 'users', 'versions']
     suite: 'unit', timeout: 180)
 endforeach
 
-foreach name : ['away', 'wide']
+foreach name : ['away', 'limits', 'wide']
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
     dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 endforeach

@@ -42,3 +42,8 @@ uint64_t asks_next_look(const struct node *n, uint32_t group)
 {
     return n->group[group]->look.at;
 }
+
+uint32_t asks_pins(const struct node *n)
+{
+    return n->pins;
+}

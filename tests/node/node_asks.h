@@ -22,6 +22,8 @@ struct txn_id asks_txn_id(const struct node *n, uint64_t seq);
 void asks_hand_over(struct node *n, uint32_t group, uint16_t to);
 /* In this life: the test plays the owner. */
 void asks_own_no_jobs(struct node *n);
+/* The number of states that the node has pinned for snapshots. */
+uint32_t asks_pins(const struct node *n);
 uint64_t asks_next_look(const struct node *n, uint32_t group);
 
 #endif

@@ -28,9 +28,9 @@ struct twin {
 static enum view_result get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct twin *t = ctx;
-    assert_int_equal(key.size, KEYS_SUB_HEAD + 4);
-    const uint8_t *id = key.data + KEYS_SUB_HEAD;
-    struct buf *row = map_get(&t->rows, (uint64_t)be16_get(id) << 16 | be16_get(id + 2));
+    uint64_t id;
+    assert_true(elements_row_id(key, &id));
+    struct buf *row = map_get(&t->rows, id);
     if (!row) return VIEW_ABSENT;
     *value = buf_bytes(row);
     return VIEW_FOUND;
@@ -48,8 +48,8 @@ static void apply(struct twin *t)
     struct reader r = reader_of(buf_bytes(&t->view.effects));
     struct effect e;
     while (effects_next(&r, &e) == 1) {
-        const uint8_t *at = e.key.data + KEYS_SUB_HEAD;
-        uint64_t id = (uint64_t)be16_get(at) << 16 | be16_get(at + 2);
+        uint64_t id;
+        assert_true(elements_row_id(e.key, &id));
         row_free(map_remove(&t->rows, id));
         if (e.op != EFFECT_PUT) continue;
         struct buf *row = mem_alloc(sizeof *row);
@@ -202,6 +202,7 @@ static void twin_run(uint64_t seed, uint32_t commands)
     t->sequence = seed % 3 == 0;
     t->next = seed % 3 == 1;
     t->prefix = seed % 4 == 3;
+    if (seed % 5 == 0) t->at.last = UINT32_MAX - 100;
     elements_put(&e, &t->head);
     for (uint32_t i = 0; i < commands; i++) {
         if (t->count == 0) t->growing = true;
@@ -237,6 +238,22 @@ static void twin_run(uint64_t seed, uint32_t commands)
 TEST(it_is_what_a_sorted_array_is)
 {
     for (uint64_t seed = 1; seed <= 24; seed++) twin_run(seed, 400);
+}
+
+TEST(row_keys_sort_by_id_and_short_ids_keep_their_four_bytes)
+{
+    static const uint64_t ids[] = {1, 65536, UINT32_MAX, UINT32_MAX + 1ull, 1ull << 40, UINT64_MAX};
+    struct buf key = {0}, before = {0};
+    for (size_t i = 0; i < sizeof ids / sizeof *ids; i++) {
+        uint64_t id;
+        elements_row_key(&key, 7, 77, ids[i]);
+        assert_int_equal(key.size, KEYS_SUB_HEAD + (ids[i] > UINT32_MAX ? 12 : 4));
+        assert_true(elements_row_id(buf_bytes(&key), &id));
+        assert_int_equal(id, ids[i]);
+        assert_true(bytes_compare(buf_bytes(&before), buf_bytes(&key)) < 0);
+        elements_row_key(&before, 7, 77, ids[i]);
+    }
+    buf_deinit(&key), buf_deinit(&before);
 }
 
 TEST_MAIN

@@ -170,10 +170,11 @@ static void step_merge(struct model *m)
     struct entry *e = group_append(g, PAXOS_DATA);
     e->merge = true;
     e->merged = (uint32_t)(right - m->group);
-    effects_merge(&e->value, e->merged, right->last);
+    bool dense_ids = right->last % 2;
+    effects_merge(&e->value, e->merged, right->last, dense_ids);
     g->slot_hi = right->slot_hi;
-    if (g->objid_base < right->objid_base + right->last)
-        g->objid_base = right->objid_base + right->last;
+    uint64_t used = right->objid_base + right->last;
+    while (g->objid_base + (dense_ids ? g->last : 0) < used) g->objid_base++;
     group_note(m, g);
 }
 

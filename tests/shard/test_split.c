@@ -456,7 +456,7 @@ static void merge_takes_over(bool rocks)
     struct buf merge = {0};
     pair_init(&s, rocks);
     value_begin(&merge);
-    effects_merge(&merge, 2, 2);
+    effects_merge(&merge, 2, 2, false);
     assert_int_equal(site_flush(&s, 2), 0);
     assert_false(shard_merge_ready(s.shard[1], 2, 2)); /* a wipe is in memory */
     assert_int_equal(site_flush(&s, 1), 0);
@@ -499,6 +499,26 @@ TEST(a_merge_takes_the_right_neighbour_over_in_one_flush_on_rocks)
     merge_takes_over(true);
 }
 
+TEST(a_dense_merge_goes_on_just_above_the_object_ids_of_both_groups)
+{
+    for (uint64_t left_base = 10; left_base <= 1000; left_base *= 10) {
+        struct site s;
+        struct buf merge = {0};
+        pair_init(&s, false);
+        assert_int_equal(site_flush(&s, 1) + site_flush(&s, 2), 0);
+        site_close_shard(&s, 2);
+        struct shard *left = s.shard[1];
+        left->objid_base = left_base;
+        value_begin(&merge);
+        effects_merge(&merge, 2, 2, true);
+        site_apply(left, buf_bytes(&merge));
+        uint64_t own = left_base + left->applied, right = 902;
+        assert_int_equal(left->objid_base + left->applied, own > right ? own : right);
+        buf_deinit(&merge);
+        site_deinit(&s);
+    }
+}
+
 TEST(a_merge_with_another_than_the_sealed_neighbour_is_not_applied)
 {
     struct site s;
@@ -510,7 +530,7 @@ TEST(a_merge_with_another_than_the_sealed_neighbour_is_not_applied)
     for (int i = 0; i < 3; i++) {
         struct paxos_entry e = {.position = s.shard[1]->applied + 1, .kind = PAXOS_DATA};
         value_begin(&v);
-        effects_merge(&v, i == 0 ? 3 : i == 1 ? 1 : 2, i == 2 ? 1 : 2);
+        effects_merge(&v, i == 0 ? 3 : i == 1 ? 1 : 2, i == 2 ? 1 : 2, false);
         assert_true(shard_value_merges(buf_bytes(&v), &group, &sealed));
         assert_false(shard_merge_ready(s.shard[1], group, sealed));
         if (i == 1) assert_false(shard_apply(s.shard[1], &e, true, buf_bytes(&v), false));

@@ -2,6 +2,7 @@
  * over rows that the groups' leaders have handed out. What it misses is asked for, and all is
  * evaluated again; what it writes is cut up by group. */
 #include "base/assert.h"
+#include "redis/elements.h"
 #include "redis/stage.h"
 #include "redis/walk.h"
 #include "redis/events.h"
@@ -91,11 +92,9 @@ static uintptr_t missed_near(struct transaction *t, struct bytes row)
     return times;
 }
 
-static void put_row(struct buf *out, struct bytes like, uint32_t id)
+static void put_row(struct buf *out, struct bytes like, uint64_t id)
 {
-    buf_clear(out);
-    buf_append(out, like.data, KEYS_SUB_HEAD);
-    for (int shift = 24; shift >= 0; shift -= 8) buf_u8(out, (uint8_t)(id >> shift));
+    elements_row_key(out, be16_get(like.data), be64_get(like.data + 3), id);
 }
 
 /* A row of a collection is missing. Each costs a way to its group and an evaluation from the start,
@@ -104,19 +103,18 @@ static void put_row(struct buf *out, struct bytes like, uint32_t id)
 static bool widen(struct transaction *t, struct buf *lo, struct buf *hi)
 {
     struct bytes row = buf_bytes(lo);
-    if (hi->size || row.size != KEYS_SUB_HEAD + 4 || row.data[2] != KEYS_SUB) return false;
+    uint64_t id;
+    if (hi->size || !elements_row_id(row, &id)) return false;
     uintptr_t doubled = missed_near(t, row) / NEAR_AFTER;
     if (!doubled || rows_bytes(t->rows) > NEAR_BYTES) return false;
 
-    const uint8_t *at = row.data + KEYS_SUB_HEAD;
-    uint32_t id = (uint32_t)be16_get(at) << 16 | be16_get(at + 2);
     uint32_t more = 1u << (doubled < NEAR_MAX ? doubled : NEAR_MAX);
     struct buf below = {0}, none = {0};
     put_row(&below, row, id ? id - 1 : 0);
     rows_missing(t->rows, &below, &none, false);
     bool up = !below.size;
     if (up) {
-        put_row(hi, row, id < UINT32_MAX - more ? id + more : UINT32_MAX);
+        put_row(hi, row, id < UINT64_MAX - more ? id + more : UINT64_MAX);
     } else {
         buf_append_bytes(hi, row);
         buf_u8(hi, 0);

@@ -271,10 +271,12 @@ static void ask_move(struct driver *d, const struct plan *p, const struct placem
     if (count > 1) ask(d, "TARGET", number, count);
 }
 
-/* A newcomer must serve; a voter that is there already may be away, but not for good. */
+/* A newcomer must serve and needs a replica id. An existing voter may be down, but not gone. */
 static bool may_be_target(const struct node *n, const struct ring_group *r, uint16_t node)
 {
     uint8_t state = n->ring_node[node].state;
+    if (paxos_config_member(&r->config, node) < 0 && !ring_can_add_replica(&r->config))
+        return false;
     return has_voter_on(r, node) ? state < RING_NODE_GONE : state == RING_NODE_SERVING;
 }
 
@@ -373,7 +375,8 @@ static bool ask_merge(struct driver *d)
 static bool may_move(const struct driver *d, const struct plan *p, const struct placement_move *m)
 {
     const struct placement_group *g = planned_group(p, m->group);
-    return m->add || !g || g->count > d->node->ring.replicas;
+    if (m->add) return ring_can_add_replica(&d->node->group[m->group]->row.config);
+    return !g || g->count > d->node->ring.replicas;
 }
 
 #define MOVES_LOOK 64

@@ -187,6 +187,7 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
         if (n->config.join ? !identity_join(n, error, error_size)
                            : !identity_found(n, error, error_size))
             return false;
+        n->identity.incarnation = n->config.age.counters;
         break;
     case IDENTITY_FOUND:
         if (!identity_agrees(n, error, error_size)) return false;
@@ -226,6 +227,7 @@ void ring_found(struct node *n)
                                 .slot_hi = (uint16_t)((uint64_t)SLOT_COUNT * (i + 1) / id->groups)};
         row->config.count = (uint8_t)id->replicas;
         row->config.next_replica = (uint16_t)(id->node_count + 1);
+        if (n->config.age.replica_id) row->config.next_replica = n->config.age.replica_id;
         for (uint32_t r = 0; r < id->replicas; r++) {
             uint16_t node = (uint16_t)((i + r) % id->node_count + 1);
             row->config.member[r] = (struct paxos_member){.replica = node, .node = node};
@@ -249,9 +251,12 @@ void node_take_part(struct node *n)
     ASSERT(!n->taking_part && n->identity.founded);
     /* A node that never promised anything to anybody need not wait for promises it may have
      * forgotten. */
-    bool fresh = n->identity.incarnation == 1 || MUTANT(MUTANT_NO_RESTART_WAIT);
-    lease_init(&n->leases, n->identity.node, (uint32_t)n->identity.incarnation,
-               n->config.lease_ms * MS, n->config.drift_ppm, io_now(n->io), fresh);
+    uint64_t start = n->config.age.counters;
+    bool fresh = n->identity.incarnation == start + 1 || MUTANT(MUTANT_NO_RESTART_WAIT);
+    lease_init(&n->leases, n->identity.node, n->identity.incarnation, n->config.lease_ms * MS,
+               n->config.drift_ppm, io_now(n->io), fresh);
+    for (int i = 0; i < LEASE_NODES_MAX; i++)
+        n->leases.peer[i].seq = n->leases.peer[i].lost = (uint32_t)start;
     n->taking_part = true;
     for (uint32_t i = 0; i < n->group_count && !n->dead; i++) group_start(n->group[i]);
 }

@@ -88,6 +88,7 @@ static void toward_seal(struct group *g)
 static void run_merge(void *ctx, struct view *v)
 {
     const struct group *g = ctx;
+    v->level = node_level(g->node);
     view_merge(v, g->row.merge_id, g->node->group[g->row.merge_id]->row.sealed);
 }
 

@@ -105,12 +105,17 @@ static bool add_learners(struct group *g)
     for (int i = 0; i < g->row.target_count; i++) {
         uint16_t node = g->row.target[i];
         if (paxos_config_member(&c, node) >= 0 || !group_member_lives(g, node) ||
-            c.count == PAXOS_MEMBERS_MAX)
+            c.count == PAXOS_MEMBERS_MAX || !ring_can_add_replica(&c))
             continue;
         c.member[c.count++] =
             (struct paxos_member){.replica = c.next_replica++, .node = node, .role = PAXOS_LEARNER};
     }
     if (c.count == g->config.count) return false;
+    if (!ring_can_add_replica(&c))
+        node_log(g->node, LOG_LEVEL_ERROR,
+                 "group %u: the last replica id is being issued; afterwards its replicas cannot be "
+                 "moved or replaced; see docs/LIMITS.md",
+                 g->id);
     want(g, &c);
     return true;
 }

@@ -14,8 +14,8 @@
 #include <errno.h>
 #include <stdio.h>
 
-#define ROUNDS_ABOVE (1u << 20) /* than any that the lost majority can have come to */
-#define IDS_ABOVE    256        /* replica ids that it may have given out */
+#define ROUNDS_ABOVE (1u << 20)               /* than any that the lost majority can have come to */
+#define IDS_ABOVE    RING_REPLICA_IDS_SKIPPED /* replica ids that it may have given out */
 
 struct survivors {
     struct node_survivor *list;

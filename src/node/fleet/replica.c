@@ -65,6 +65,7 @@ static bool found_all(struct node *n, char *error, size_t error_size)
                                                    .replica = row->config.member[at].replica,
                                                    .slot_lo = row->slot_lo,
                                                    .slot_hi = row->slot_hi,
+                                                   .applied = n->config.age.counters,
                                                    .trail = {SHARD_ORIGIN, 0},
                                                    .config = buf_bytes(&config[count])}};
         count++;

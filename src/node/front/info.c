@@ -270,6 +270,32 @@ static void info_snapshots(struct node *n, struct buf *out)
         n->pins);
 }
 
+static unsigned long long ppm(uint64_t used, uint64_t limit)
+{
+    return used >= limit ? 1000000 : (unsigned long long)((double)used / (double)limit * 1e6);
+}
+
+/* The counters that can run out (docs/LIMITS.md), each for the group that has used most. Object ids
+ * are known only for the groups that have a replica on this node. */
+static void info_limits(struct node *n, struct buf *out)
+{
+    uint64_t replica_ids = 0, object_ids = 0;
+    uint32_t replica_group = 0, object_group = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->row.state != RING_GROUP_SERVING) continue;
+        if (g->row.config.next_replica > replica_ids)
+            replica_ids = g->row.config.next_replica, replica_group = i;
+        if (g->shard && g->shard->objid_base + g->shard->applied > object_ids)
+            object_ids = g->shard->objid_base + g->shard->applied, object_group = i;
+    }
+    buf_printf(out, "replica_ids_used_ppm:%llu\r\nreplica_ids_group:%u\r\n",
+               ppm(replica_ids, RING_REPLICA_ID_END), replica_group);
+    buf_printf(out, "object_ids_used_ppm:%llu\r\nobject_ids_group:%u\r\n",
+               ppm(object_ids, SHARD_OBJID_POSITION_MAX), object_group);
+    buf_printf(out, "user_ids_used_ppm:%llu\r\n", ppm(n->access.users->last_id, USERS_ID_MAX));
+}
+
 /* Attempts of jobs' tasks, and what maps have given, on this node. */
 static void info_jobs(struct node *n, struct buf *out)
 {
@@ -318,6 +344,7 @@ static const struct {
     {"cluster", "Cluster", info_cluster},
     {"snapshots", "Snapshots", info_snapshots},
     {"jobs", "Jobs", info_jobs},
+    {"limits", "Limits", info_limits},
     {"keyspace", "Keyspace", info_keyspace},
 };
 

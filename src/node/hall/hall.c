@@ -15,6 +15,7 @@ struct group *group_at(struct node *n, uint32_t id)
         struct group *g = mem_zalloc(sizeof *g);
         g->node = n;
         g->id = n->group_count;
+        g->era = (uint32_t)n->config.age.counters & ~1u; /* even while it does not lead */
         list_init(&g->waiting);
         list_init(&g->pins);
         list_init(&g->gathering);

@@ -67,6 +67,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
                                     .preferred = config.member[g->id % config.count].replica,
                                     .leases = &n->leases,
                                     .election_timeout_ns = n->config.election_ms * MS,
+                                    .round_start = n->config.age.counters,
                                     .window_entries = 256,
                                     .window_bytes = 8u << 20,
                                     .retain_bytes = 4u << 20};

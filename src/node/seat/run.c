@@ -152,6 +152,12 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
     else if (v->refused == VIEW_LONG)
         reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
                          "HSCAN), or with a shorter pattern");
+    else if (v->refused == VIEW_NO_RUN_IDS)
+        reply_error(out, "ERR the key has used all the row ids that older nodes can read; nothing "
+                         "was changed. Upgrade all nodes, or delete the key");
+    else if (v->refused == VIEW_NO_OBJIDS)
+        reply_error(out, "ERR the group has used all its object ids and cannot create large "
+                         "values; nothing was changed. Export the data to a new cluster");
     else if (v->refused == VIEW_LATER)
         reply_error(out, "TRYAGAIN the group is being split");
     else if (v->refused == VIEW_SEALED)
