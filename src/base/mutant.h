@@ -213,6 +213,16 @@ enum mutant {
     MUTANT_MADE_EARLY = 226,     /* ... or it is made before all that was pending is applied */
     MUTANT_MADE_UNWATCHED = 227, /* ... or nobody is told in which databases it writes */
     MUTANT_MADE_ROAMS = 228,     /* ... or keys that it comes to are not locked */
+    /* waiting for locks (src/node/seat/lock_order.c, src/node/coord/txn_stall.c) */
+    MUTANT_LOCK_OVERTAKES = 265,      /* a younger LOCK overtakes a waiting request */
+    MUTANT_LOCK_WRITER_OLDEST = 266,  /* a waiting command is older than the present owners */
+    MUTANT_LOCK_READER_STAYS = 267,   /* a writer never aborts a reader */
+    MUTANT_LOCK_READER_UNTOLD = 268,  /* a reader loses its locks but may still commit */
+    MUTANT_LOCK_STALLED_CLAIMS = 269, /* a stalled request keeps others from its free keys */
+    MUTANT_LOCK_HOSTAGE = 270,        /* a stalled transaction keeps its locks */
+    MUTANT_TXN_LATE_RELEASE = 271,    /* a coordinator releases locks after it has sent PREPARE */
+    MUTANT_LOCK_SPLIT_FIRST = 272,    /* a split aborts transactions that are older than it */
+    MUTANT_LOCK_POP_OVERTAKES = 273,  /* a pop that waited for a lock overtakes a woken client */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -136,7 +136,7 @@ bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
 {
     if (!v->locks || !locks_bar(v->locks, key, LOCK_EXCLUSIVE)) return true;
     if (!v->locking && locks_read_by(v->locks, key, ms) && !MUTANT(MUTANT_EXPIRED_LOCKED))
-        view_refuse(v, VIEW_LOCKED);
+        view_refuse_locked(v, key, true);
     return false;
 }
 

@@ -379,16 +379,26 @@ bool txn_state_get(struct bytes in, struct txn_state *s)
 
 /* ---- around the evaluation ---- */
 
+bool txn_lock_request(struct locks *l, const struct cmd_args *a, struct lock_request *out)
+{
+    uint64_t token = number_of(a->v[4]);
+    *out = (struct lock_request){id_of(a), txn_start(a), a->v[9], .holds = true};
+    const struct lock_owner *o = locks_find(l, out->id);
+    if (out->start > l->newest) l->newest = out->start;
+    if (o && o->state != LOCK_OPEN) return false;
+    if (token && (!o || o->token != token)) return false;
+    return locks_items_sound(out->items);
+}
+
 static bool lock_admits(struct locks *l, const struct cmd_args *a, uint64_t now)
 {
-    struct txn_id id = id_of(a);
-    uint64_t token = number_of(a->v[4]);
-    struct lock_owner *o = locks_find(l, id);
-    if (number_of(a->v[3]) > l->newest) l->newest = number_of(a->v[3]);
-    if (o && o->state != LOCK_OPEN) return true; /* too late: it is told so */
-    if (token && (!o || o->token != token)) return true;
-    if (!locks_items_sound(a->v[9])) return true;
-    return locks_take(l, id, number_of(a->v[3]), a->v[9], now) == LOCKS_TAKEN;
+    struct lock_request request;
+    if (!txn_lock_request(l, a, &request)) return true; /* txn_lock answers the error */
+    if (locks_take(l, request.id, request.start, request.items, now) == LOCKS_WAIT) return false;
+    if (a->v[3].size > 8)
+        locks_note_command(l, locks_find(l, request.id), request.items,
+                           a->v[3].data[8] == TXN_COMMAND_READS, now);
+    return true;
 }
 
 struct bars {
@@ -408,15 +418,22 @@ static void each_key(const struct command *c, const struct cmd_args *a,
     (void)multi_watched_keys(request.v[2], each, ctx);
 }
 
-static void list_key(void *items, struct bytes key)
+struct listing {
+    struct buf *items;
+    enum lock_mode mode;
+};
+
+static void list_key(void *ctx, struct bytes key)
 {
-    locks_put_item(items, LOCK_EXCLUSIVE, key);
+    const struct listing *l = ctx;
+    locks_put_item(l->items, l->mode, key);
 }
 
-void txn_items(const struct command *c, const struct cmd_args *a, struct buf *items)
+void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
+               struct buf *items)
 {
     struct buf row = {0};
-    each_key(c, a, list_key, items);
+    if (!(c->flags & CMD_SYSTEM)) each_key(c, a, list_key, &(struct listing){items, mode});
     if (txn_row(c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
     buf_deinit(&row);
 }

@@ -22,6 +22,9 @@
  *   FORGET txn txn ...                     (one argument) at the anchor: everybody knows
  *   STATE txn                              a state (below), or nil: nothing is known of it here
  *
+ * start: the transaction's age:8. From level 3, a LOCK for a command between BEGIN and COMMIT adds
+ * one byte to it, an enum txn_command.
+ *
  * txn: who:8 seq:8; numbers little-endian. lo, hi, reverse: a range to read (lo empty: none; hi
  * empty: for each item the key's meta row, in the database of the request). An answer -TXNLOST says
  * that the leader does not have the owner with this token (any more): it was wounded, or the leader
@@ -37,10 +40,11 @@
 #include "ring/slot.h"
 #include "shard/locks.h"
 
-#define TXN_LOST        "TXNLOST the transaction holds no locks here any more"
-#define TXN_WIDE_LEVEL  2          /* of walks and staged copies */
-#define TXN_ROWS        (1u << 20) /* bytes of rows in an answer, or so */
-#define TXN_OBJECTS_MAX 0x7fffu    /* in one group: an entry may have twice as many */
+#define TXN_LOST          "TXNLOST the transaction holds no locks here any more"
+#define TXN_WIDE_LEVEL    2          /* of walks and staged copies */
+#define TXN_COMMAND_LEVEL 3          /* of enum txn_command in a LOCK */
+#define TXN_ROWS          (1u << 20) /* bytes of rows in an answer, or so */
+#define TXN_OBJECTS_MAX   0x7fffu    /* in one group: an entry may have twice as many */
 
 struct txn_record {
     uint8_t state; /* TXN_PREPARED, TXN_DECIDED */
@@ -50,6 +54,7 @@ struct txn_record {
     struct bytes items, effects;
 };
 enum { TXN_PREPARED = 'P', TXN_DECIDED = 'D' };
+enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w' };
 
 /* What a group has of a transaction: state:1 (enum lock_state), start:8, and of one that is not
  * open anchor:4, group:4 of each that is prepared. */
@@ -102,10 +107,13 @@ bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args 
  * {0} if the command waits for another reason and must be retried after every change. */
 struct lock_wait txn_blocking_key(const struct locks *l, const struct command *c,
                                   const struct cmd_args *a);
-/* Appends the locks (shard/locks.h) that keep all writers from what a command of one group names.
- * They are exclusive even if it only reads: it deletes what has expired, and sharers that overlap
- * would let no writer in. */
-void txn_items(const struct command *c, const struct cmd_args *a, struct buf *items);
+/* Fills in what a LOCK requests; the items are borrowed from `a`. Returns false if the LOCK will be
+ * refused, because it is malformed or its transaction has lost its locks. Raises l->newest. */
+bool txn_lock_request(struct locks *l, const struct cmd_args *a, struct lock_request *out);
+/* Appends lock items (shard/locks.h) for the keys that a command of one group names, in `mode`, and
+ * for its txn_row. */
+void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
+               struct buf *items);
 /* The effects of an APPLY whose transaction has its locks still; else nothing. */
 struct bytes txn_applies(const struct locks *l, const struct command *c, const struct cmd_args *a);
 /* It was evaluated, and nothing can undo that but the loss of the leadership. */

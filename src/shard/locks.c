@@ -14,6 +14,7 @@ struct lock {
     uint64_t hash; /* of the key */
     size_t size;
     uint8_t mode;
+    bool revocable; /* see locks_note_command */
     uint8_t key[];
 };
 
@@ -76,7 +77,7 @@ struct lock_owner *locks_find(const struct locks *l, struct txn_id id)
     return o;
 }
 
-static bool older(const struct lock_owner *a, const struct lock_owner *b)
+bool locks_older(const struct lock_request *a, const struct lock_request *b)
 {
     if (a->start != b->start) return a->start < b->start;
     if (a->id.who != b->id.who) return a->id.who < b->id.who;
@@ -217,49 +218,122 @@ static void let_go(struct locks *l, struct lock_owner *o)
 
 /* ---- what owners do ---- */
 
-static bool goes_first(const struct lock_owner *o, const struct lock_owner *asks)
+static bool goes_first(const struct lock_owner *o, const struct lock_request *request)
 {
-    return o->state != LOCK_OPEN || older(o, asks);
+    return o->state != LOCK_OPEN ||
+           locks_older(&(struct lock_request){.id = o->id, .start = o->start}, request);
 }
 
-/* Who has all keys and who writes one are in each other's way; and those who have all take turns,
- * else writers would get none. False: one of these goes first; else they are dropped. */
-static bool clear_group(struct locks *l, const struct lock_owner *asks)
+/* Returns true if the request must wait for this conflicting lock. */
+static bool lock_blocks(const struct lock *k, const struct item *i,
+                        const struct lock_request *request)
 {
-    for (int drops = 0; drops < 2; drops++)
-        for (struct lock_owner *o = l->first, *next; o; o = next) {
-            next = o->next;
-            bool meet = (asks->walks && (o->writes || o->walks)) || (asks->writes && o->walks);
-            if (!meet || txn_equal(o->id, asks->id) || MUTANT(MUTANT_WALK_BESIDE)) continue;
-            if (goes_first(o, asks)) return false;
-            if (drops) locks_drop(l, o);
+    const struct lock_owner *o = k->owner;
+    if (i->mode == LOCK_SHARED && !request->holds) return o->firm;
+    bool revoked =
+        k->revocable && o->state == LOCK_OPEN && o->active_at < request->aborts_readers_before;
+    return !revoked && goes_first(o, request);
+}
+
+struct group_use {
+    bool walks, writes;
+};
+
+static void group_use_add(struct group_use *use, const struct item *i)
+{
+    use->walks |= i->mode == LOCK_GROUP;
+    use->writes |= i->mode == LOCK_EXCLUSIVE;
+}
+
+/* A lock on all keys conflicts with every writer. It also conflicts with another lock on all keys,
+ * because overlapping walks would otherwise starve the writers. */
+static bool group_conflict(const struct lock_owner *o, struct group_use use, struct txn_id id)
+{
+    bool meet = (use.walks && (o->writes || o->walks)) || (use.writes && o->walks);
+    return meet && !txn_equal(o->id, id) && !MUTANT(MUTANT_WALK_BESIDE);
+}
+
+bool locks_blocked(const struct locks *l, const struct lock_request *request, uint64_t *began)
+{
+    const struct lock_owner *self = locks_find(l, request->id);
+    struct reader r = reader_of(request->items);
+    struct group_use use = {0};
+    *began = UINT64_MAX;
+    for (struct item i; item_next(&r, &i);) {
+        group_use_add(&use, &i);
+        for (const struct lock *k = NULL; (k = conflict(l, &i, self, k));)
+            if (lock_blocks(k, &i, request) && k->owner->began_at < *began)
+                *began = k->owner->began_at;
+    }
+    for (const struct lock_owner *o = l->first; o && (use.walks || l->walkers); o = o->next)
+        if (group_conflict(o, use, request->id) && goes_first(o, request) && o->began_at < *began)
+            *began = o->began_at;
+    return *began != UINT64_MAX;
+}
+
+uint32_t locks_make_way(struct locks *l, const struct lock_request *request)
+{
+    const struct lock_owner *self = locks_find(l, request->id);
+    struct reader r = reader_of(request->items);
+    struct group_use use = {0};
+    uint32_t readers = 0;
+    for (struct item i; item_next(&r, &i);) {
+        group_use_add(&use, &i);
+        if (i.mode == LOCK_SHARED && !request->holds) continue;
+        for (struct lock *k; (k = conflict(l, &i, self, NULL));) {
+            bool reader = goes_first(k->owner, request);
+            ASSERT(k->owner->state == LOCK_OPEN);
+            readers += reader;
+            reader &&MUTANT(MUTANT_LOCK_READER_UNTOLD) ? let_go(l, k->owner)
+                                                       : locks_drop(l, k->owner);
         }
-    return true;
+    }
+    for (struct lock_owner *o = l->first, *next; o && (use.walks || l->walkers); o = next) {
+        next = o->next;
+        if (group_conflict(o, use, request->id)) locks_drop(l, o);
+    }
+    return readers;
 }
 
 enum locks_result locks_take(struct locks *l, struct txn_id id, uint64_t start, struct bytes items,
                              uint64_t now)
 {
     struct lock_owner *o = locks_find(l, id);
-    struct lock_owner asks = {.id = id, .start = o ? o->start : start};
+    struct lock_request request = {id, o ? o->start : start, items, .holds = true};
     struct reader r = reader_of(items);
+    uint64_t began;
 
     ASSERT(!o || o->state == LOCK_OPEN);
-    for (struct item i; item_next(&r, &i);) {
-        asks.walks |= i.mode == LOCK_GROUP, asks.writes |= i.mode == LOCK_EXCLUSIVE;
-        for (struct lock *k = NULL; (k = conflict(l, &i, o, k));)
-            if (goes_first(k->owner, &asks)) return LOCKS_WAIT;
+    if (locks_blocked(l, &request, &began)) return LOCKS_WAIT;
+    (void)locks_make_way(l, &request);
+    if (!o) {
+        o = owner_begin(l, id, start, LOCK_OPEN);
+        o->began_at = now;
+        if (start > l->newest) l->newest = start;
     }
-    if ((asks.walks || l->walkers) && !clear_group(l, &asks)) return LOCKS_WAIT;
-
-    if (!o) o = owner_begin(l, id, start, LOCK_OPEN);
     o->at = now;
-    r = reader_of(items);
-    for (struct item i; item_next(&r, &i);) {
-        for (struct lock *k; (k = conflict(l, &i, o, NULL));) locks_drop(l, k->owner);
-        hold(l, o, &i);
-    }
+    for (struct item i; item_next(&r, &i);) hold(l, o, &i);
     return LOCKS_TAKEN;
+}
+
+bool locks_has(const struct locks *l, struct txn_id id, struct bytes key, enum lock_mode mode)
+{
+    const struct lock_owner *o = locks_find(l, id);
+    if (!o) return false;
+    struct item i = item_of(mode, key);
+    const struct lock *k = lock_of(l, &i, o);
+    return k && k->mode >= mode;
+}
+
+void locks_note_command(struct locks *l, struct lock_owner *o, struct bytes items, bool only_reads,
+                        uint64_t now)
+{
+    struct reader r = reader_of(items);
+    o->active_at = now;
+    for (struct item i; item_next(&r, &i);) {
+        struct lock *k = lock_of(l, &i, o);
+        if (k) k->revocable = only_reads || k->mode == LOCK_SHARED;
+    }
 }
 
 struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t start,
@@ -275,7 +349,7 @@ struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t sta
         hold(l, o, &i);
     }
     owner_record(o, record);
-    o->at = now;
+    o->at = o->began_at = now;
     return o;
 }
 
@@ -295,7 +369,7 @@ void locks_firm(struct lock_owner *o, uint64_t now)
 {
     if (!o->firm) o->firm_at = now;
     o->firm = true;
-    o->at = now;
+    o->at = o->active_at = now;
 }
 
 void locks_advance(struct locks *l, struct lock_owner *o, enum lock_state state,
@@ -347,7 +421,7 @@ bool locks_still_block(const struct locks *l, const struct lock_wait *w)
     if (w->waiter == LOCK_WAITER_NONE || !l->held || MUTANT(MUTANT_WAKE_ALL)) return false;
     const struct lock *k = *bucket_of(l, w->key_hash);
     while (k && k->hash != w->key_hash) k = k->chain;
-    if (!k || k->mode == LOCK_SHARED) return false;
+    if (!k || k->mode == LOCK_SHARED || k->revocable) return false;
     if (w->waiter == LOCK_WAITER_READ) return k->owner->firm;
     if (w->waiter == LOCK_WAITER_WRITE) return true;
     return k->owner->state != LOCK_OPEN || k->owner->start < w->start;

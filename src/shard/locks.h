@@ -1,6 +1,6 @@
 /* Who has which keys of a group locked: transactions over several groups, in the memory of the
  * group's leader (docs/TXN.md). Commands of one group hold no locks; they only ask whether a key is
- * free, and wait holding nothing.
+ * free, and wait holding nothing. The order of waiting requests is kept in shard/lock_queue.h.
  *
  * An owner is *open* while its coordinator still collects locks and evaluates, *prepared* once its
  * Prepared record is evaluated (its locks then follow from that record, and outlive the leader), or
@@ -41,12 +41,14 @@ struct lock; /* of one key, by one owner */
 
 struct lock_owner {
     struct txn_id id;
-    uint64_t start;   /* of its first try: who is older wins */
-    uint64_t token;   /* this owner's, and no other's in this table's life; never 0 */
-    uint64_t at;      /* when it last did something (the caller's clock) */
-    uint64_t firm_at; /* since when; 0: since before this table */
-    int64_t since_ms; /* the group's time when it first read; 0: not known */
-    uint64_t sees;    /* OPEN: position of the last entry that it read of (the caller's; 0: none) */
+    uint64_t start;     /* of its first try: who is older wins */
+    uint64_t token;     /* this owner's, and no other's in this table's life; never 0 */
+    uint64_t at;        /* when it last did something (the caller's clock) */
+    uint64_t began_at;  /* when it took its first lock here */
+    uint64_t active_at; /* when its client last ran a command (locks_note_command) */
+    uint64_t firm_at;   /* since when; 0: since before this table */
+    int64_t since_ms;   /* the group's time when it first read; 0: not known */
+    uint64_t sees; /* OPEN: position of the last entry that it read of (the caller's; 0: none) */
     uint8_t state;
     bool walks, writes; /* it has LOCK_GROUP; some LOCK_EXCLUSIVE */
     bool firm; /* who reads what it writes must wait: it is prepared, or about to be (locks_firm) */
@@ -63,7 +65,7 @@ struct locks {
     uint32_t held, walkers; /* locks of all owners; who has LOCK_GROUP. Both 0: every key is free */
     struct lock **bucket;
     uint32_t mask;
-    uint64_t newest; /* the greatest start that was asked with: the caller's (redis/txn.h) */
+    uint64_t newest; /* the greatest start of any request so far; the caller may raise it */
     uint64_t tokens; /* the last one given */
 };
 
@@ -93,6 +95,35 @@ void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode
  * keeps its own. On WAIT nothing changes, and nobody is dropped. */
 enum locks_result locks_take(struct locks *l, struct txn_id id, uint64_t start, struct bytes items,
                              uint64_t now);
+
+/* A request for locks, or for keys to be free. */
+struct lock_request {
+    struct txn_id id; /* {0}: a command of this group alone */
+    uint64_t start;
+    struct bytes items; /* sound */
+    /* The request will take the locks. Otherwise its shared items conflict only with firm owners,
+     * as in locks_bar. */
+    bool holds;
+    /* An older owner gives way too if the conflicting lock is revocable and the owner's active_at
+     * is before this time. 0: never. */
+    uint64_t aborts_readers_before;
+};
+/* The order of wound-wait: by start, then by id. */
+bool locks_older(const struct lock_request *a, const struct lock_request *b);
+/* Returns true if the request must wait for an owner. *began is then the earliest began_at of the
+ * owners that it waits for. */
+bool locks_blocked(const struct locks *l, const struct lock_request *request, uint64_t *began);
+/* Drops the owners that conflict with a request that is not blocked. Their tokens become invalid,
+ * so they cannot commit. Returns how many of them were older readers. */
+uint32_t locks_make_way(struct locks *l, const struct lock_request *request);
+/* Returns true if the transaction has the key in this mode or a stronger one. */
+bool locks_has(const struct locks *l, struct txn_id id, struct bytes key, enum lock_mode mode);
+/* Records a command of an open owner whose client decides when it ends (BEGIN). The command has
+ * just locked `items`. The shared ones become revocable, and so do the exclusive ones if the
+ * command only reads, because it then locked them only to delete expired keys. */
+void locks_note_command(struct locks *l, struct lock_owner *o, struct bytes items, bool only_reads,
+                        uint64_t now);
+
 /* After a change of leader: an owner as a Prepared record tells (its items cannot conflict), or a
  * decision (items empty). */
 struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t start,
@@ -115,7 +146,7 @@ bool locks_read_by(const struct locks *l, struct bytes key, int64_t ms);
 
 /* A key that a request waits for because another owner holds it exclusively. While
  * locks_still_block is true, retrying the request is certain to fail. Waits for any other reason
- * (shared locks, LOCK_GROUP) are not recorded. {0} records nothing. */
+ * (shared or revocable locks, LOCK_GROUP) are not recorded. {0} records nothing. */
 enum lock_waiter { LOCK_WAITER_NONE, LOCK_WAITER_READ, LOCK_WAITER_WRITE, LOCK_WAITER_TXN };
 struct lock_wait {
     uint64_t key_hash;

@@ -5,6 +5,7 @@
 #include "base/mutant.h"
 #include "shard/effects.h"
 #include "shard/keys.h"
+#include "shard/locks.h"
 
 #include <stdlib.h>
 
@@ -26,6 +27,7 @@ void view_deinit(struct view *v)
     buf_deinit(&v->facts);
     buf_deinit(&v->miss_lo);
     buf_deinit(&v->miss_hi);
+    buf_deinit(&v->locked);
     mem_free(v->writes);
     mem_free(v->index);
     mem_free(v->order);
@@ -84,6 +86,15 @@ void view_refuse(struct view *v, enum view_refusal why)
 {
     if (!v->refused) v->refused = (uint8_t)why;
     v->missed = true;
+}
+
+void view_refuse_locked(struct view *v, struct bytes key, bool writes)
+{
+    if (!v->refused) {
+        buf_clear(&v->locked);
+        locks_put_item(&v->locked, writes ? LOCK_EXCLUSIVE : LOCK_SHARED, key);
+    }
+    view_refuse(v, VIEW_LOCKED);
 }
 
 static bool is_foreign(const struct view *v, struct bytes key)

@@ -129,6 +129,7 @@ struct view {
     bool untouched;              /* missed, because of a key that was announced */
     uint8_t refused;             /* enum view_refusal */
     struct buf miss_lo, miss_hi; /* what to fetch: one key (miss_hi empty), or a range */
+    struct buf locked; /* VIEW_LOCKED by view_refuse_locked: the lock item that the command needs */
 };
 
 void view_init(struct view *v); /* once; then view_begin for each run */
@@ -138,6 +139,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
                 uint16_t slot_hi); /* keys is 0; set it after */
 
 void view_refuse(struct view *v, enum view_refusal why);
+/* Refuses with VIEW_LOCKED, and records in v->locked which key the command must wait for. */
+void view_refuse_locked(struct view *v, struct bytes key, bool writes);
 /* Says that the command is about to compute for so long, beside what it reads. False: refused, or
  * it has missed already. */
 bool view_work(struct view *v, uint64_t ns);

@@ -254,7 +254,7 @@ static void ending(struct step *s, const struct txn_event *ev)
 /* Only we commit or end it before a PREPARE was sent; then nobody does alone. */
 static void give_up(struct step *s)
 {
-    if (s->t->phase <= TXN_HOLDING)
+    if (s->t->phase <= (MUTANT(MUTANT_TXN_LATE_RELEASE) ? TXN_VOTING : TXN_HOLDING))
         abort_all(s);
     else if (s->t->phase != TXN_OVER)
         leave(s);

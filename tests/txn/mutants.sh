@@ -23,6 +23,7 @@ found 101 "who writes does not ask where it only read" "$explorer" --mutant 101 
 found 107 "holds, and what it read may be lost" "$explorer" --mutant 107 --access rw,a.,g. --crashes 0 --changes 1 --losses 0
 found 210 "who reads passes who has left what it read" "$explorer" --mutant 210 --access rw,a.,.g --crashes 0 --changes 1 --losses 0
 found 106 "who is in doubt asks the anchor alone" "$explorer" --mutant 106 $one
+found 271 "locks are released after PREPARE was sent" "$explorer" --mutant 271 --access ww --crashes 0 --changes 0 --losses 0 --impatience 1
 
 "$explorer" $one || survivors=$((survivors + 1))
 test $survivors -eq 0

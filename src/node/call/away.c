@@ -111,6 +111,7 @@ void away_free(struct request *r)
 {
     struct away *a = r->away;
     if (!a) return;
+    if (a->locks_more) lock_order_leave(&r->claim); /* the claim was this owner's */
     if (owner_of(a)) {
         locks_drop(&a->group->locks, owner_of(a));
         group_signal(a->group, CAUSE_LOCK);
@@ -272,6 +273,7 @@ static void done(void *ctx)
     }
     r->barred = a->view.refused == VIEW_LOCKED;
     if (r->barred) {
+        lock_order_add_key(g, r->command, &r->args, &a->view, &r->claim);
         away_free(r);
         return group_busy(g); /* again at the next look: the lock may be gone by now */
     }
@@ -332,8 +334,9 @@ static struct away *away_new(struct request *r, struct group *g)
 bool away_lock(struct request *r, struct group *g)
 {
     if (!r->age) r->age = txn_age(g->node);
-    struct lock_owner *o = txn_lock_here(g, r->age, r->command, &r->args);
+    struct lock_owner *o = txn_lock_here(g, r->age, r->command, &r->args, &r->claim);
     if (!o) return false;
+    r->age = o->start;
     struct away *a = away_new(r, g);
     a->id = o->id;
     a->job.locks = true;
@@ -394,8 +397,7 @@ bool away_look(struct request *r, struct group *g)
         locks_copy(&a->locks, &g->locks);
     }
     if (a->locks_more) {
-        if (locks_take(&g->locks, a->id, r->age, buf_bytes(&a->wanted), g->node->now) == LOCKS_WAIT)
-            return false;
+        if (!txn_lock_more_here(g, a->id, r->age, buf_bytes(&a->wanted), &r->claim)) return false;
         a->locks_more = false;
         a->after = g->shard->written_high;
     }

@@ -36,6 +36,11 @@ static void park_item(void *ctx, const struct await_item *item)
     buf_append(&p->items, &i, sizeof i);
 }
 
+static void found_empty(void *ctx, const struct await_item *item)
+{
+    lock_order_key_empty(ctx, item->key);
+}
+
 void park_begin(struct request *r, struct group *g)
 {
     struct parking p = {.db = r->db};
@@ -44,6 +49,7 @@ void park_begin(struct request *r, struct group *g)
     uint64_t waited = reader_u64(&in),
              now = r->origin ? r->came : r->node->now; /* when it said so */
     await_asked(&r->args, park_item, &p);
+    if (g->lock_queue.pops) await_asked(&r->args, found_empty, g);
     list_remove(&r->link);
     r->deadline = UINT64_MAX;
     r->misses = 0;

@@ -162,6 +162,7 @@ void request_free(struct request *r)
     if (r->waiter) waits_drop(&r->node->group[r->group]->waits, r->waiter);
     if (r->blocked) r->node->call->ends(r);
     order_passes(r);
+    lock_order_leave(&r->claim);
     away_free(r);
     ahead_free(r);
     value_release(r->memory);
@@ -288,6 +289,7 @@ void request_done(struct request *r)
     if (r->traced && r->state != REQUEST_FORWARDED) wrap_traced(r);
     r->state = REQUEST_DONE;
     if (r->away) away_free(r);
+    lock_order_leave(&r->claim);
     order_passes(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
@@ -437,6 +439,7 @@ static bool locks_sooner(const struct request *r, const struct request *other)
 
 static enum attempt waits_for(struct request *r, struct group *g, enum cause cause)
 {
+    if (cause == CAUSE_TURN || cause == CAUSE_READER) lock_order_leave(&r->claim);
     r->cause = (uint8_t)cause;
     g->awaited |= r->cause;
     g->node->stats.lock_conflicts += cause == CAUSE_LOCK;
@@ -461,6 +464,7 @@ void request_wait(struct request *r, struct group *g)
 /* ... and is looked at in this turn. */
 void request_start(struct request *r, uint32_t group)
 {
+    lock_order_leave(&r->claim);
     r->group = group;
     request_wait(r, r->node->group[group]);
     group_signal(r->node->group[group], CAUSE_ANY);
@@ -575,13 +579,18 @@ static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
     bool brief = slice_is_over(n) && heeds_slice(r);
-    switch (run(r, g, brief)) {
+    enum ran ran = run(r, g, brief);
+    if (ran != RAN_MISSED && ran != RAN_LONG && ran != RAN_LOCKED) lock_order_leave(&r->claim);
+    switch (ran) {
     case RAN_MISSED:
         if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
         request_fetch(r, g);
         return ATTEMPT_WAITS;
     case RAN_LONG: return brief ? gives_way(r, g) : goes_away(r, g);
-    case RAN_LOCKED: r->barred = true; return waits_for(r, g, CAUSE_LOCK);
+    case RAN_LOCKED:
+        lock_order_add_key(g, r->command, &r->args, &n->view, &r->claim);
+        r->barred = true;
+        return waits_for(r, g, CAUSE_LOCK);
     case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
     case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
     case RAN_LATER: return ATTEMPT_WAITS;
@@ -623,7 +632,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
         return ATTEMPT_OVER;
     }
     if (r->writes && !group_can_write(g)) return waits_for(r, g, CAUSE_APPLIED);
-    if (!locked && !txn_may_run(g, r->command, &r->args, r->came)) {
+    if (!locked && !txn_may_run(g, r->command, &r->args, r->came, &r->claim)) {
         r->barred = !txn_is(r->command);
         r->lock_wait = txn_blocking_key(&g->locks, r->command, &r->args);
         return waits_for(r, g, CAUSE_LOCK);
@@ -634,6 +643,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
     bool away = locked ? !away_made(r) : r->lengthy && seat_may_read_away(r->command);
     if (!away) return evaluate(r, g);
+    if (!locked) lock_order_leave(&r->claim); /* a long read needs its keys no longer */
     r->barred = !away_look(r, g);
     return r->barred ? waits_for(r, g, CAUSE_LOCK) : ATTEMPT_WAITS;
 }
@@ -813,6 +823,7 @@ static void request_try(struct request *r, struct group *g)
         (void)(unread ? waits_for(r, g, CAUSE_READER) : request_evaluate(r, g));
         return;
     }
+    lock_order_leave(&r->claim);
     if (r->origin) {
         if (group_is_elected(g)) return (void)waits_for(r, g, CAUSE_LEADER);
         request_status(r, WIRE_NOT_DONE);
@@ -857,7 +868,7 @@ static bool has_cause(const struct request *r, struct group *g)
     if (r->cause == CAUSE_LEADER)
         return group_serves(g) || !peer_out(g->node, group_leader_node(g));
     if (r->cause == CAUSE_LOCK)
-        return g->locks.owners || g->alone_at || g->look.at <= g->quiet_until + TICK;
+        return g->locks.owners || r->claim || g->alone_at || g->look.at <= g->quiet_until + TICK;
     return r->cause != CAUSE_ANY;
 }
 

@@ -108,6 +108,7 @@ struct request {
     struct timeline *timeline;  /* at the leader */
     bool barred;                /* it waits for keys that a transaction has locked */
     struct lock_wait lock_wait; /* CAUSE_LOCK: it is not retried while this key blocks it */
+    struct lock_claim *claim;   /* its place in the group's lock queue; NULL: none */
     bool keyed;                 /* `slot` says where it belongs, whatever becomes of its group */
     uint16_t slot;
     uint16_t slot_hi; /* of a child: it concerns the slots [slot, slot_hi); else 0 */

@@ -16,6 +16,7 @@
 
 #define TIMEOUT_MS     10000       /* of BEGIN without TIMEOUT */
 #define ASK_EVERY      (3000 * MS) /* whether all is still locked; its leaders wait for longer */
+#define CONFIRM_AFTER  (500 * MS)  /* half the time after which a leader takes a reader for idle */
 #define SAVEPOINTS_MAX 1000u
 #define NAME_MAX_SIZE  64u
 
@@ -158,9 +159,14 @@ static bool is_ended(struct client *c, struct reply *out)
     return true;
 }
 
-/* Locks what it needs, then it is evaluated (txn_eval.c). COMMIT needs the row of its token. */
+/* Locks what it needs, then it is evaluated (txn_eval.c). COMMIT needs the row of its token.
+ *
+ * A command also confirms the locks in groups that were not asked lately. Those leaders then know
+ * that the client is active, and a reader that was aborted while idle gets no further reply. */
 static void command_start(struct transaction *t)
 {
+    uint64_t now = t->node->now;
+    bool confirms = t->r->command->fn && now > CONFIRM_AFTER;
     t->round++;
     t->fetches = t->found = 0;
     t->spent = 0;
@@ -170,7 +176,7 @@ static void command_start(struct transaction *t)
         transaction_plan_more(t);
     else if (t->token.size)
         transaction_plan_token(t);
-    if (!transaction_lock_round(t)) transaction_evaluate(t);
+    if (!transaction_lock_round(t, confirms ? now - CONFIRM_AFTER : 0)) transaction_evaluate(t);
 }
 
 /* It begins when all that was sent before it is done (session_look). */

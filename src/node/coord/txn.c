@@ -34,7 +34,7 @@ static void transaction_free(struct transaction *t)
     alarm_clear(&t->node->alarms, &t->look);
     transaction_away_free(t);
     rows_free(t->rows);
-    buf_deinit(&t->notices);
+    buf_deinit(&t->notices), buf_deinit(&t->stall.items);
     buf_deinit(&t->copy.row), buf_deinit(&t->copy.lo), buf_deinit(&t->copy.hi),
         buf_deinit(&t->copy.ahead);
     buf_deinit(&t->reply), buf_deinit(&t->error), buf_deinit(&t->token);
@@ -116,6 +116,7 @@ static bool take_locked(struct transaction *t, struct part *p, struct outcome go
     if (got.type != OUTCOME_STRING || got.bytes.size < 24) return false;
     struct reader r = reader_of(got.bytes);
     p->token = reader_u64(&r);
+    transaction_stall_granted(t);
     int64_t now_ms = (int64_t)reader_u64(&r);
     uint64_t newest = reader_u64(&r);
     if (now_ms > t->now_ms) t->now_ms = now_ms;
@@ -240,21 +241,23 @@ void transaction_read(struct transaction *t, uint32_t i, struct bytes lo, struct
 static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
 {
     struct part *p = &t->part[i];
-    struct buf number = {0};
+    struct buf start = {0}, number = {0};
     struct bytes watches = buf_bytes(&p->watches);
-    buf_u64(&number, t->start);
+    buf_u64(&start, t->start);
+    if (t->view && t->r && node_level(t->node) >= TXN_COMMAND_LEVEL)
+        buf_u8(&start, t->r->writes ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
     if (walk_is_page(buf_bytes(&p->lo))) locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
     struct bytes n = buf_bytes(&number);
-    struct bytes items = p->lo.size ? bytes_of(n.data + 24, n.size - 24) : next_items(p);
+    struct bytes items = p->lo.size ? bytes_of(n.data + 16, n.size - 16) : next_items(p);
     /* What is watched is looked at once all is locked, for then it stays as it is. */
     if (p->asked_items < p->items.size) watches = (struct bytes){0};
     send_as(t, i, ++t->part[i].asks, true, "synod|lock",
-            (struct bytes[]){id, bytes_of(n.data, 8), bytes_of(n.data + 8, 8), buf_bytes(&p->lo),
-                             buf_bytes(&p->hi), bytes_of(n.data + 16, 8), watches, items},
+            (struct bytes[]){id, buf_bytes(&start), bytes_of(n.data, 8), buf_bytes(&p->lo),
+                             buf_bytes(&p->hi), bytes_of(n.data + 8, 8), watches, items},
             8);
-    buf_deinit(&number);
+    buf_deinit(&start), buf_deinit(&number);
 }
 
 static void put_record(struct transaction *t, uint32_t i, struct buf *out)
@@ -279,6 +282,7 @@ static void send_part(struct transaction *t, uint32_t i)
     txn_put_id(&id, t->id);
     struct bytes d = buf_bytes(&id);
     buf_u64(&number, p->token);
+    transaction_stall_asked(t, i);
     switch (p->asked) {
     case TXN_FX_LOCK: send_lock(t, i, d); break;
     case TXN_FX_HOLDS: send(t, i, "synod|holds", (struct bytes[]){d, buf_bytes(&number)}, 2); break;
@@ -345,6 +349,7 @@ static struct transaction *try_again(struct transaction *t)
     next->deadline = t->deadline;
     next->tries = t->tries + 1;
     next->nil = t->nil;
+    transaction_stall_pass_on(t, next);
     next->begin_at =
         n->now + prng_below(&n->random, (wait < PAUSE_MAX ? wait : PAUSE_MAX) * MS) + 1;
     return next;
@@ -372,7 +377,8 @@ static void aborted(struct transaction *t)
         buf_append_bytes(&text, buf_bytes(&t->error));
     else if (t->view)
         buf_printf(&text,
-                   "TXNABORT keys of this transaction were locked by others, their leaders "
+                   "TXNABORT keys of this transaction were locked by others, a writer needed keys "
+                   "that it had only read, their leaders "
                    "changed, or its time was over; nothing was changed: BEGIN RETRY %" PRIu64
                    " begins again, as old as this one",
                    t->start);
@@ -464,6 +470,7 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
     struct transaction *t = ctx;
     switch (fx->type) {
     case TXN_FX_EVALUATE:
+        if (transaction_lock_others(t)) break;
         if (t->trace) txn_trace_evaluates(t);
         transaction_evaluate(t);
         break;
@@ -508,6 +515,7 @@ static void begin(struct transaction *t)
         return;
     }
     transaction_plan(t);
+    if (transaction_lock_stalled_first(t)) return;
     if (t->parts) {
         txn_init(&t->machine, t->state, t->parts);
         transaction_event(t, TXN_EV_BEGIN, 0);
@@ -536,6 +544,7 @@ static void look(struct alarm *a)
     } else if (t->view) {
         session_look(t);
     }
+    transaction_stall_look(t);
     const uint64_t times[] = {t->begin_at, t->again_at, t->deadline + 1, t->wait_until + 1,
                               t->ask_at};
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)

@@ -23,8 +23,9 @@ struct part {
     uint32_t group;
     uint64_t upto; /* whoever has applied that has all that was read there, or is prepared */
     uint64_t token;
-    uint64_t asks; /* answers to earlier ones are for nobody */
-    uint8_t asked; /* the last effect of the machine; AGAIN repeats it */
+    uint64_t asks;     /* answers to earlier ones are for nobody */
+    uint64_t asked_at; /* ns: when the last request was sent to it */
+    uint8_t asked;     /* the last effect of the machine; AGAIN repeats it */
     bool commit, again;
     struct buf items, watches, effects;
     size_t asked_items; /* LOCK: bytes of `items` that were asked for: a piece at a time */
@@ -32,6 +33,18 @@ struct part {
     bool reverse;
     bool walks;      /* it has, or asks for, all keys: */
     uint8_t slot[2]; /* ... one of the group's */
+};
+
+/* See txn_stall.c. */
+struct txn_stall {
+    uint64_t holds_since; /* ns: when this attempt got its first lock; 0: it has none */
+    uint64_t probed_at;   /* ns */
+    uint32_t probes;      /* unanswered ones */
+    uint32_t count;       /* attempts that stalled */
+    bool found;           /* this attempt stalled at `group` */
+    bool locks_first;     /* this attempt is locking `group` alone */
+    uint32_t group;
+    struct buf items; /* the locks that were requested there */
 };
 
 struct transaction {
@@ -45,6 +58,7 @@ struct transaction {
     bool begun, over, retries, unwatched, free_of_room;
     bool nil; /* a request with a token, whose EXEC is nil unless it was done */
     struct txn machine;
+    struct txn_stall stall;
     struct txn_part *state;
     struct part *part;
     uint32_t parts, part_capacity;
@@ -96,6 +110,8 @@ void transaction_plan_more(struct transaction *t);
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
 /* ... all keys of the group that has this page (redis/walk.h). */
 void transaction_plan_walk(struct transaction *t, struct bytes page);
+/* Returns the group's part, which is added without keys if there is none. */
+uint32_t transaction_plan_group(struct transaction *t, uint32_t group);
 /* The row of the token that its COMMIT has. */
 void transaction_plan_token(struct transaction *t);
 /* Writes a part's locks that are asked for now, as they stand in the plan, into its `items`. */
@@ -108,8 +124,10 @@ struct item *transaction_item_of(const struct transaction *t, struct bytes key);
 
 /* txn_eval.c: evaluates it, and steps the machine by what came of that. */
 void transaction_evaluate(struct transaction *t);
-/* Asks all groups at once for the locks of this round. False: there are none. */
-bool transaction_lock_round(struct transaction *t);
+/* Asks all groups at once for the locks of this round. A group that was last asked before
+ * `confirm_before` (ns; 0: none) is asked whether its locks still hold. False: nothing was asked.
+ */
+bool transaction_lock_round(struct transaction *t, uint64_t confirm_before);
 void transaction_open_view(struct transaction *t);
 /* The three steps of an evaluation on another thread, over t->view or a view that is new: */
 void transaction_equip(struct transaction *t, struct view *v);
@@ -148,6 +166,16 @@ static inline bool transaction_follows(const struct transaction *t)
 
 /* txn_copy.c: makes the copy that this row asks for (redis/stage.h), and evaluates again. */
 void transaction_copy(struct transaction *t, struct bytes row);
+
+/* txn_stall.c: releases the locks of a transaction that waits too long for one group. */
+void transaction_stall_asked(struct transaction *t, uint32_t part); /* a request is being sent */
+void transaction_stall_granted(struct transaction *t);              /* a LOCK was granted */
+void transaction_stall_look(struct transaction *t); /* may abort it; sets its own alarm */
+void transaction_stall_pass_on(struct transaction *t, struct transaction *next); /* on a retry */
+/* Starts a planned attempt by locking one group alone. False: it locks all groups at once. */
+bool transaction_lock_stalled_first(struct transaction *t);
+/* Locks the other groups once that one is locked. False: nothing is left to lock. */
+bool transaction_lock_others(struct transaction *t);
 
 /* txn_forget.c */
 void txn_forget_later(struct node *n, uint32_t group, struct txn_id id);

@@ -209,11 +209,13 @@ static void lock_more(struct transaction *t, uint32_t part)
     transaction_event(t, TXN_EV_MORE, part);
 }
 
-bool transaction_lock_round(struct transaction *t)
+bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
 {
     bool any = false, *fresh = mem_zalloc((t->parts + 1) * sizeof *fresh);
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].round == t->round) any = fresh[t->item[i].part] = true;
+    for (uint32_t i = 0; i < t->parts; i++)
+        if (t->part[i].asked_at < confirm_before) any = fresh[i] = true;
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
         if (fresh[i]) lock_more(t, i);
     mem_free(fresh);
@@ -231,7 +233,7 @@ static void go_on(struct transaction *t, const struct view *v)
                "large values, one after another; nothing was changed: declare keys, or do it in "
                "parts");
     else if (t->wants)
-        (void)transaction_lock_round(t);
+        (void)transaction_lock_round(t, 0);
     else if (walk_is_first(buf_bytes(&v->miss_lo)) && t->node->group_count <= WALK_AT_ONCE &&
              rows_bytes(t->rows) < NEAR_BYTES)
         fetch_first_pages(t, buf_bytes(&v->miss_lo));

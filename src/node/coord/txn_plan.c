@@ -159,7 +159,7 @@ static void join_key(void *ctx, struct bytes key)
     }
 }
 
-static uint32_t join_part(struct transaction *t, uint32_t group)
+uint32_t transaction_plan_group(struct transaction *t, uint32_t group)
 {
     uint32_t i = transaction_part_of(t, group);
     if (i < t->parts) return i;
@@ -176,7 +176,8 @@ void transaction_plan_more(struct transaction *t)
     (void)command_keys(r->command, &r->args, join_key, &p);
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].part == UINT32_MAX)
-            t->item[i].part = join_part(t, t->node->slot_group[slot_of(t->item[i].key)]);
+            t->item[i].part =
+                transaction_plan_group(t, t->node->slot_group[slot_of(t->item[i].key)]);
     if (r->command->flags & CMD_DENYOOM) t->free_of_room = false;
 }
 
@@ -186,12 +187,13 @@ void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mod
     t->roams = true;
     join_key(&p, key);
     struct item *item = transaction_item_of(t, key);
-    if (item->part == UINT32_MAX) item->part = join_part(t, t->node->slot_group[slot_of(key)]);
+    if (item->part == UINT32_MAX)
+        item->part = transaction_plan_group(t, t->node->slot_group[slot_of(key)]);
 }
 
 void transaction_plan_walk(struct transaction *t, struct bytes page)
 {
-    uint32_t i = join_part(t, t->node->slot_group[be16_get(page.data)]);
+    uint32_t i = transaction_plan_group(t, t->node->slot_group[be16_get(page.data)]);
     t->roams = t->part[i].walks = true;
     memcpy(t->part[i].slot, page.data, 2);
 }
@@ -204,7 +206,7 @@ void transaction_plan_token(struct transaction *t)
     t->item[t->items++] =
         (struct item){.key = bytes_of(mem_dup(row.data, row.size), row.size),
                       .mode = LOCK_RECORD,
-                      .part = join_part(t, t->node->slot_group[be16_get(row.data)]),
+                      .part = transaction_plan_group(t, t->node->slot_group[be16_get(row.data)]),
                       .round = t->round,
                       .owned = true};
 }

@@ -77,7 +77,9 @@ struct node_stats {
     uint64_t denied[DENIED_AUTH + 1];
     uint64_t stuck; /* clients that were closed for reading nothing */
     uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
-    uint64_t lock_conflicts;            /* attempts, in groups led here, that found a key locked */
+    uint64_t lock_conflicts;      /* attempts, in groups led here, that found a key locked */
+    uint64_t txn_stalled;         /* attempts that released their locks early (coord/txn_stall.c) */
+    uint64_t txn_readers_aborted; /* in groups led here (seat/lock_order.c) */
     uint64_t cuts_made, cuts_void;      /* coordinated here; void: attempts */
     uint64_t hold_last_ns, hold_max_ns; /* of groups led here, for cuts */
 };

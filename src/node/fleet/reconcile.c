@@ -252,13 +252,13 @@ static void run_split(void *ctx, struct view *v)
 /* Who is prepared, or decided, is so in one group of this name (docs/TXN.md). */
 static void toward_split(struct group *g)
 {
-    if (g->alone_at || txn_quiet(g)) reconcile_alone(g, run_split);
+    if (g->alone_at || txn_quiet_in_turn(g)) reconcile_alone(g, run_split);
 }
 
 static void drain_look(struct group *g)
 {
     bool over = g->alone_at && g->shard->applied >= g->alone_at;
-    if (over) g->alone_at = 0, g->draining = false;
+    if (over) g->alone_at = 0, g->draining = false, txn_quiet_end(g);
     if (!g->draining || g->alone_at || !group_due(g, g->drain_since + DRAIN_MAX)) return;
     buf_clear(&g->config_wanted); /* it takes too long: writes first, then another try */
     g->draining = false;

@@ -175,6 +175,8 @@ static void info_stats(struct node *n, struct buf *out)
                "%llu\r\n",
                (unsigned long long)s->txn_committed, (unsigned long long)s->txn_retried,
                (unsigned long long)s->txn_aborted);
+    buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
+               (unsigned long long)s->txn_stalled, (unsigned long long)s->txn_readers_aborted);
     buf_printf(out, "lock_conflicts:%llu\r\n", (unsigned long long)s->lock_conflicts);
 }
 

@@ -46,6 +46,8 @@ static const struct metric {
     {"acl_access_denied_key", "redis_acl_access_denied_key_total"},
     {"transactions_over_groups", "synod_transactions_total"},
     {"transactions_aborted", "synod_transactions_aborted_total"},
+    {"transactions_stalled", "synod_transactions_stalled_total"},
+    {"transactions_readers_aborted", "synod_transactions_readers_aborted_total"},
     {"lock_conflicts", "synod_lock_conflicts_total"},
     {"groups_here", "synod_replicas"},
     {"replicas_to_rebuild", "synod_replicas_to_rebuild"},

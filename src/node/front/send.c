@@ -134,7 +134,7 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         cmd->kind == CMD_IS_BATCH && !budget_left(n); /* EXEC has passed as a local one */
     bool served = !refused && group_begins(g) && slice_admits(n, cmd) && group_has_slot(g, slot) &&
                   (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
-                  txn_may_run(g, cmd, a, n->now);
+                  txn_may_run(g, cmd, a, n->now, NULL);
     bool overtakes = c->async && c->async_epoch != n->leader_epoch;
     bool waits = await_time(cmd, a, &ms); /* perhaps: then nothing behind it is done before */
     if (!served || overtakes || waits) {

@@ -4,7 +4,7 @@
 
 #include "node/core/core.h"
 #include "paxos/msg.h"
-#include "shard/locks.h"
+#include "shard/lock_queue.h"
 #include "shard/shard.h"
 #include "shard/waits.h"
 #include "shard/watch.h"
@@ -86,6 +86,12 @@ enum group_doubt {
     GROUP_SURE,
     GROUP_DOUBTED, /* a peer's state is to take its place */
     GROUP_LOST     /* ... and it cannot follow what is chosen meanwhile */
+};
+
+/* A split or a merge that waits for older transactions (txn_quiet_in_turn). */
+struct reshape_wait {
+    uint64_t age;             /* like a transaction's; 0: nothing waits */
+    uint64_t since, asked_at; /* ns: the first and the latest call */
 };
 
 struct group {
@@ -180,20 +186,22 @@ struct group {
     struct group_peer peer[GROUP_PEERS];
     struct {
         uint16_t replica, node;
-    } stranger[GROUP_STRANGERS]; /* replicas that spoke and are not in config: where they live */
-    struct watch watch;          /* leader: what WATCH asks */
-    struct waits waits;          /* leader: who waits for keys to be written (block.c) */
-    struct locks locks;          /* leader: what transactions over groups have (txn_leader.c) */
-    struct cut_hold hold;        /* leader: replies are held for a cut (cut_leader.c) */
-    struct buf hold_rows;        /* its `rows` */
-    struct locks prepared;       /* READONLY: who is, as this replica has it (txn_replica.c) */
-    bool prepared_known;         /* ... since somebody asked */
-    uint64_t told;               /* the newest position that a reply from another node came with */
-    uint64_t stale_after;        /* READONLY: nothing is read here before, for a cut may be held */
-    struct list pins;            /* states of the replica here that are kept (pin.c) */
-    uint64_t timed, timed_at;    /* a position, and when it was proposed; 0: none */
-    uint64_t quiet_until;        /* until then none begins here: something waits for their end */
-    uint64_t quiet_age;          /* ... none that is younger than this */
+    } stranger[GROUP_STRANGERS];  /* replicas that spoke and are not in config: where they live */
+    struct watch watch;           /* leader: what WATCH asks */
+    struct waits waits;           /* leader: who waits for keys to be written (block.c) */
+    struct locks locks;           /* leader: what transactions over groups have (txn_leader.c) */
+    struct lock_queue lock_queue; /* leader: requests that wait for locks (lock_order.c) */
+    struct reshape_wait reshape;
+    struct cut_hold hold;     /* leader: replies are held for a cut (cut_leader.c) */
+    struct buf hold_rows;     /* its `rows` */
+    struct locks prepared;    /* READONLY: who is, as this replica has it (txn_replica.c) */
+    bool prepared_known;      /* ... since somebody asked */
+    uint64_t told;            /* the newest position that a reply from another node came with */
+    uint64_t stale_after;     /* READONLY: nothing is read here before, for a cut may be held */
+    struct list pins;         /* states of the replica here that are kept (pin.c) */
+    uint64_t timed, timed_at; /* a position, and when it was proposed; 0: none */
+    uint64_t quiet_until;     /* until then none begins here: something waits for their end */
+    uint64_t quiet_age;       /* ... none that is younger than this */
     uint64_t load, load_before, load_rate; /* commands evaluated; a second ago; per second */
 };
 

@@ -10,7 +10,9 @@
 
 void seat_wake(struct group *g, struct bytes key)
 {
-    if (g->waits.count) waits_written(&g->waits, key, g->node->seat->wake, NULL);
+    uint32_t blocked = g->waits.count;
+    if (blocked) waits_written(&g->waits, key, g->node->seat->wake, NULL);
+    if (g->lock_queue.pops) lock_order_key_written(g, key, g->waits.count < blocked);
 }
 
 void seat_wake_all(struct group *g)
@@ -41,7 +43,7 @@ void seat_wrote(struct group *g, const struct command *cmd, const struct cmd_arg
 {
     struct cmd_args request;
     bool kept_only = cmd->kind == CMD_IS_ONCE && !once_did(&g->node->view);
-    bool heeded = watch_any(&g->watch) || g->waits.count;
+    bool heeded = watch_any(&g->watch) || g->waits.count || g->lock_queue.pops;
     if (!heeded || kept_only || !(cmd->flags & CMD_WRITE)) return;
     cmd = once_request(cmd, a, &request);
     if (cmd->kind == CMD_IS_BATCH && MUTANT(MUTANT_WATCH_UNNOTED)) return;

@@ -68,10 +68,11 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     if (!group_has_slot(g, slot_of(key)))
         v->refused = VIEW_FOREIGN;
     else if (locks_bar(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
-        v->refused = VIEW_LOCKED;
+        view_refuse_locked(v, key, writes);
     if (v->refused == VIEW_LOCKED && r->o->wait)
         locks_note_wait(locks, key, writes ? LOCK_WAITER_WRITE : LOCK_WAITER_READ, 0, r->o->wait);
-    bool heeded = watch_any(&g->watch) || g->waits.count || g->node->stale.wanted;
+    bool heeded =
+        watch_any(&g->watch) || g->waits.count || g->lock_queue.pops || g->node->stale.wanted;
     if (writes && r->leads && heeded) buf_blob(&r->written, key);
     return !v->refused;
 }

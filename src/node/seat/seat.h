@@ -13,6 +13,7 @@
 #include "node/core/budget.h"
 #include "node/core/slice.h"
 #include "node/seat/group.h"
+#include "node/seat/lock_order.h"
 
 struct timeline;
 
@@ -258,18 +259,28 @@ void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply);
 /* Of a transaction that begins now. */
 struct txn_id txn_new_id(struct node *n);
 uint64_t txn_age(struct node *n);
-/* Begins one of that age, with the locks of a command of this group alone. NULL: it must wait. */
+/* Begins one of that age, with the locks of a command of this group alone. NULL: it must wait.
+ * claim: see lock_order.h; a command that has waited keeps the age of its claim. */
 struct lock_owner *txn_lock_here(struct group *g, uint64_t age, const struct command *cmd,
-                                 const struct cmd_args *a);
-/* May it be evaluated, or must it wait? came: when the asker's request came to this node. */
+                                 const struct cmd_args *a, struct lock_claim **claim);
+/* Adds sound lock items to an owner from txn_lock_here. Returns false if it must wait. */
+bool txn_lock_more_here(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
+                        struct lock_claim **claim);
+/* May it be evaluated, or must it wait? came: when the asker's request came to this node.
+ * claim: see lock_order.h; NULL if the caller will not wait, which a LOCK always does. */
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                 uint64_t came);
+                 uint64_t came, struct lock_claim **claim);
 void txn_ran(struct group *g, const struct command *cmd, const struct cmd_args *a);
 bool txn_era_begin(struct group *g); /* false: the store cannot be read */
 void txn_era_end(struct group *g);
 bool txn_answers_sealed(const struct group *g, const struct command *cmd);
 /* Nobody is prepared here, and nothing is locked. If not, none begins for a while. */
 bool txn_quiet(struct group *g);
+/* txn_quiet for a split or a merge, which calls it repeatedly. Transactions that began before the
+ * first call get up to 10 s to finish, and the group stays open meanwhile. */
+bool txn_quiet_in_turn(struct group *g);
+/* The split or merge is applied: transactions may begin again. */
+void txn_quiet_end(struct group *g);
 
 /* ---- txn_replica.c ---- */
 /* Who is prepared, as a replica knows that does not lead. */

@@ -12,6 +12,10 @@
     (200 * MS) /* for all keys of a group, while the writers of others wait for it                 \
                 */
 #define QUIET_TIME (500 * MS)
+#define RESHAPE_WAIT_MAX                                                                           \
+    (10000 * MS)                  /* the deadline of a transaction, unless BEGIN sets another      \
+                                   */
+#define RESHAPE_LAPSE (2000 * MS) /* a split or merge that is silent this long was called off */
 
 struct txn_id txn_new_id(struct node *n)
 {
@@ -71,34 +75,65 @@ static bool is_quiet(struct group *g, uint64_t age)
     return g->alone_at || (age > g->quiet_age && !group_due(g, g->quiet_until));
 }
 
+bool txn_lock_more_here(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
+                        struct lock_claim **claim)
+{
+    struct lock_request request = {id, age, items, .holds = true};
+    if (!lock_order_admits_locks(g, &request, claim)) return false;
+    if (locks_take(&g->locks, id, age, items, g->node->now) == LOCKS_WAIT) return false;
+    lock_order_granted(claim);
+    return true;
+}
+
+/* The locks are exclusive even if the command only reads, because it deletes expired keys. */
 struct lock_owner *txn_lock_here(struct group *g, uint64_t age, const struct command *cmd,
-                                 const struct cmd_args *a)
+                                 const struct cmd_args *a, struct lock_claim **claim)
 {
     struct buf items = {0};
-    if (is_quiet(g, age) || g->signalled & CAUSE_LOCK) return NULL; /* who waits is tried first */
-    struct txn_id id = txn_new_id(g->node);
-    txn_items(cmd, a, &items);
-    (void)locks_take(&g->locks, id, age, buf_bytes(&items), g->node->now);
+    if (is_quiet(g, age)) return NULL;
+    if (*claim) age = (*claim)->request.start;
+    if (*claim && !(*claim)->request.holds) lock_order_leave(claim); /* replaced by one for locks */
+    struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
+    txn_items(cmd, a, LOCK_EXCLUSIVE, &items);
+    (void)txn_lock_more_here(g, id, age, buf_bytes(&items), claim);
     buf_deinit(&items);
     group_busy(g);
     return locks_find(&g->locks, id);
 }
 
+/* txn_admits, in the order of the lock queue. */
+static bool admits_in_turn(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                           struct lock_claim **claim)
+{
+    struct lock_request request;
+    if (!claim || cmd->spread != CMD_SPREAD_NONE)
+        return txn_admits(&g->locks, cmd, a, g->node->now);
+    if (cmd->kind != CMD_IS_LOCK) return lock_order_admits_command(g, cmd, a, claim);
+    if (!txn_lock_request(&g->locks, a, &request)) return true; /* it is refused */
+    if (!lock_order_admits_locks(g, &request, claim) ||
+        !txn_admits(&g->locks, cmd, a, g->node->now))
+        return false;
+    lock_order_granted(claim);
+    return true;
+}
+
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                 uint64_t came)
+                 uint64_t came, struct lock_claim **claim)
 {
     struct txn_id id = {0};
     if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
         if (is_quiet(g, txn_start(a)) && !locks_find(&g->locks, id))
             return false; /* (seed 35000739) */
+    } else if (claim && *claim && !lock_order_retry(g, *claim)) {
+        return false;
     } else if (!g->locks.owners || MUTANT(MUTANT_TXN_BARLESS)) {
         return true;
     }
     if (g->locks.newest > g->node->txn_clock) g->node->txn_clock = g->locks.newest;
     bool only_counts = cmd->spread == CMD_SPREAD_FLUSH && tally_is_mixed(&g->shard->tally);
     if (cmd->flags & CMD_WALK || only_counts) return may_walk(g, came);
-    bool may = txn_admits(&g->locks, cmd, a, g->node->now);
+    bool may = admits_in_turn(g, cmd, a, claim);
     if (may) group_busy(g);
     if (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5])) {
         bool late = !may && group_due(g, came + WALK_WAIT);
@@ -136,6 +171,29 @@ bool txn_quiet(struct group *g)
     return !g->locks.owners || MUTANT(MUTANT_TXN_SPLIT);
 }
 
+/* A transaction that one split aborts keeps its age, so every later split waits for it. */
+bool txn_quiet_in_turn(struct group *g)
+{
+    struct node *n = g->node;
+    struct reshape_wait *w = &g->reshape;
+    if (!w->age || n->now - w->asked_at > RESHAPE_LAPSE) {
+        if (g->locks.newest > n->txn_clock) n->txn_clock = g->locks.newest;
+        *w = (struct reshape_wait){.age = txn_age(n), .since = n->now};
+    }
+    w->asked_at = n->now;
+    bool waits = n->now - w->since < RESHAPE_WAIT_MAX && !MUTANT(MUTANT_LOCK_SPLIT_FIRST);
+    for (const struct lock_owner *o = g->locks.first; o && waits; o = o->next)
+        if (o->state == LOCK_OPEN && o->start < w->age) return false;
+    return txn_quiet(g);
+}
+
+void txn_quiet_end(struct group *g)
+{
+    g->reshape.age = 0;
+    g->quiet_until = 0;
+    group_signal(g, CAUSE_LOCK);
+}
+
 /* A group that is sealed had nobody prepared or decided, nor ever will: that it can say. */
 bool txn_answers_sealed(const struct group *g, const struct command *cmd)
 {
@@ -162,7 +220,7 @@ bool txn_era_begin(struct group *g)
     locks_clear(&g->locks);
     txn_prepared_forget(g);
     if (!MUTANT(MUTANT_TXN_TOKEN)) g->locks.tokens = hash_mix(g->era_ballot) >> 1;
-    g->quiet_until = 0;
+    txn_quiet_end(g);
     return MUTANT(MUTANT_TXN_UNLOCKED) || shard_txns_each(g->shard, restore, g);
 }
 

@@ -1,0 +1,174 @@
+/* A transaction must not keep keys locked in healthy groups while it waits for one group that does
+ * not answer, because that group has no leader or a key stays locked there (docs/TXN.md, "Waiting
+ * for locks"). The coordinator aborts such an attempt. This is allowed only before PREPARE or APPLY
+ * is sent (guard G2).
+ *
+ * A command, EXEC or script is retried with its old age. The next attempt locks the group that
+ * stalled it first, holding nothing meanwhile, and the other groups afterwards.
+ *
+ * The node cannot repeat a transaction opened by BEGIN, so that one may wait for locked keys. It is
+ * aborted only if a group does not answer a probe either. */
+#include "base/mutant.h"
+#include "node/coord/txn.h"
+
+#include <inttypes.h>
+
+#define PATIENCE      (250 * MS)  /* of a first attempt; four times as long after each stall */
+#define STALLS_MAX    3           /* by then the patience exceeds the deadline */
+#define PROBE_TIMEOUT (1000 * MS) /* longer than a failover */
+
+/* ---- detecting a stall ---- */
+
+/* Returns true if it holds locks, waits for a group, and may still be aborted. */
+static bool may_stall(const struct transaction *t)
+{
+    uint8_t phase = t->machine.phase;
+    bool waits = phase == TXN_LOCKING || phase == TXN_FIRMING || phase == TXN_HOLDING;
+    return waits && t->stall.holds_since && !t->over && !MUTANT(MUTANT_LOCK_HOSTAGE);
+}
+
+/* A large transaction also waits for as long as it has worked, because an abort loses that work. */
+static uint64_t part_due(const struct transaction *t, const struct part *p)
+{
+    const struct txn_stall *s = &t->stall;
+    if (t->view) return (p->asked_at > s->probed_at ? p->asked_at : s->probed_at) + PATIENCE;
+    uint64_t worked = p->asked_at > s->holds_since ? p->asked_at - s->holds_since : 0;
+    return p->asked_at + (PATIENCE << 2 * s->count) + worked;
+}
+
+void transaction_stall_asked(struct transaction *t, uint32_t part)
+{
+    t->part[part].asked_at = t->node->now;
+    if (may_stall(t)) transaction_look_at(t, part_due(t, &t->part[part]));
+}
+
+/* Returns the unanswered part that is due first. There is one if may_stall. */
+static uint32_t slowest_part(const struct transaction *t)
+{
+    uint32_t slowest = 0;
+    for (uint32_t i = 1; i < t->parts; i++)
+        if (t->state[i].open &&
+            (!t->state[slowest].open || t->part[i].asked_at < t->part[slowest].asked_at))
+            slowest = i;
+    return slowest;
+}
+
+void transaction_stall_granted(struct transaction *t)
+{
+    if (t->stall.holds_since) return;
+    t->stall.holds_since = t->node->now;
+    if (t->machine.open > 1) transaction_look_at(t, part_due(t, &t->part[slowest_part(t)]));
+}
+
+/* ---- releasing the locks ---- */
+
+static void release_and_retry(struct transaction *t, uint32_t part)
+{
+    struct txn_stall *s = &t->stall;
+    t->node->stats.txn_stalled++;
+    s->count += s->count < STALLS_MAX;
+    s->found = true;
+    s->group = t->part[part].group;
+    buf_clear(&s->items);
+    buf_append_bytes(&s->items, buf_bytes(&t->part[part].items));
+    t->retries = true;
+    transaction_event(t, TXN_EV_GIVE_UP, 0);
+}
+
+static void probe_answered(void *ctx, struct outcome got)
+{
+    struct transaction *t = ctx;
+    t->stall.probes--;
+    if (got.status != OUTCOME_DONE && may_stall(t)) {
+        t->node->stats.txn_stalled++;
+        buf_clear(&t->error);
+        buf_printf(&t->error,
+                   "TXNABORT a group of this transaction did not answer for 1 s, so its locks in "
+                   "other groups were released; nothing was changed: BEGIN RETRY %" PRIu64
+                   " begins again, as old as this one",
+                   t->start);
+        transaction_event(t, TXN_EV_GIVE_UP, 0);
+    }
+    t->open--;
+    transaction_end_if_over(t);
+}
+
+/* STATE waits for no lock, so only a group that cannot serve leaves it unanswered. */
+static void probe(struct transaction *t)
+{
+    struct buf id = {0};
+    t->stall.probed_at = t->node->now;
+    if (t->stall.probes) return;
+    txn_put_id(&id, t->id);
+    struct bytes arg = buf_bytes(&id);
+    for (uint32_t i = 0; i < t->parts && may_stall(t); i++) {
+        if (!t->state[i].open) continue;
+        t->open++, t->stall.probes++;
+        call_group(
+            t->node, t->part[i].group,
+            &(struct call){"synod|state", &arg, 1, probe_answered, t, .within = PROBE_TIMEOUT});
+    }
+    buf_deinit(&id);
+}
+
+void transaction_stall_look(struct transaction *t)
+{
+    if (!may_stall(t)) return;
+    uint32_t part = slowest_part(t);
+    if (t->node->now >= part_due(t, &t->part[part]))
+        t->view ? probe(t) : release_and_retry(t, part);
+    if (may_stall(t)) transaction_look_at(t, part_due(t, &t->part[part]));
+}
+
+/* ---- the next attempt ---- */
+
+void transaction_stall_pass_on(struct transaction *t, struct transaction *next)
+{
+    next->stall.count = t->stall.count;
+    if (!t->stall.found) return;
+    next->stall.locks_first = true;
+    next->stall.group = t->stall.group;
+    buf_move(&next->stall.items, &t->stall.items);
+}
+
+/* A script may have stalled on a key that it had not declared. */
+static void plan_stalled_key(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    struct transaction *t = ctx;
+    if (mode > LOCK_EXCLUSIVE) return;
+    const struct item *item = transaction_item_of(t, key);
+    if (!item || item->mode < mode) transaction_plan_key(t, key, mode);
+}
+
+/* A group whose leader is known to be unreachable is locked first from the start. */
+static void find_unreachable(struct transaction *t)
+{
+    struct node *n = t->node;
+    for (uint32_t i = 0; i < t->parts && t->parts > 1 && !t->stall.locks_first; i++) {
+        const struct group *g = group_named(n, t->part[i].group);
+        if (!g || ring_node_heard(n, group_leader_node(g)) || MUTANT(MUTANT_LOCK_HOSTAGE)) continue;
+        t->stall.locks_first = true;
+        t->stall.group = g->id;
+    }
+}
+
+bool transaction_lock_stalled_first(struct transaction *t)
+{
+    struct txn_stall *s = &t->stall;
+    find_unreachable(t);
+    if (!s->locks_first) return false;
+    txn_init_open(&t->machine);
+    txn_grow(&t->machine, t->state, t->parts);
+    locks_items(buf_bytes(&s->items), plan_stalled_key, t);
+    transaction_event(t, TXN_EV_MORE, transaction_plan_group(t, s->group));
+    return true;
+}
+
+bool transaction_lock_others(struct transaction *t)
+{
+    if (!t->stall.locks_first) return false;
+    t->stall.locks_first = false;
+    for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
+        if (t->part[i].group != t->stall.group) transaction_event(t, TXN_EV_MORE, i);
+    return t->parts > 1;
+}

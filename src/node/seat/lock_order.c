@@ -1,0 +1,162 @@
+/* The rules for requests that wait for locks at a group's leader (docs/TXN.md, "Waiting for
+ * locks"): their order, when their claims stall, and when they abort a reader. The data structures
+ * are in shard/locks.h and shard/lock_queue.h. */
+#include "base/mutant.h"
+#include "node/seat/seat.h"
+#include "redis/txn.h"
+
+#define SLOW_HOLDER      (500 * MS)  /* a claim stalls behind an owner that began this long ago */
+#define READER_IDLE      (1000 * MS) /* a reader without a command for this long is idle */
+#define IDLE_READER_WAIT (200 * MS)  /* a request waits this long for an idle reader, */
+#define ACTIVE_READER_WAIT                                                                         \
+    (2000 * MS)                  /* and this long for any other BEGIN that only read the key */
+#define POP_DEFER_MAX (100 * MS) /* for a woken client whose node has failed */
+#define RECHECK_EVERY (50 * MS)  /* the times above pass without any event */
+
+void lock_order_leave(struct lock_claim **claim)
+{
+    if (!*claim) return;
+    struct group *g = LIST_OF((*claim)->queue, struct group, lock_queue);
+    if ((*claim)->followed) group_signal(g, CAUSE_LOCK);
+    lock_queue_remove(*claim);
+    *claim = NULL;
+}
+
+void lock_order_granted(struct lock_claim **claim)
+{
+    if (*claim) (*claim)->followed = false; /* its followers now wait for the locks */
+    lock_order_leave(claim);
+}
+
+/* ---- taking turns ---- */
+
+/* The value of lock_request.aborts_readers_before for a request that waits since `since`. */
+static uint64_t reader_cutoff(uint64_t since, uint64_t now)
+{
+    if (MUTANT(MUTANT_LOCK_READER_STAYS)) return 0;
+    if (now - since >= ACTIVE_READER_WAIT) return UINT64_MAX;
+    return now - since >= IDLE_READER_WAIT && now > READER_IDLE ? now - READER_IDLE : 0;
+}
+
+/* Returns true if nothing goes before the request, and then aborts the owners in its way.
+ * Otherwise sets *stalls_at, which then holds without a retry. */
+static bool take_turn(struct group *g, const struct lock_request *request, uint64_t *stalls_at)
+{
+    struct node *n = g->node;
+    struct lock_claim *ahead =
+        request->holds ? lock_queue_ahead(&g->lock_queue, &g->locks, request, n->now) : NULL;
+    uint64_t began;
+    if (ahead) {
+        ahead->followed = true;
+        *stalls_at = ahead->stalls_at;
+        return false;
+    }
+    if (locks_blocked(&g->locks, request, &began)) {
+        *stalls_at = began + SLOW_HOLDER;
+        return false;
+    }
+    uint32_t owners = g->locks.owners;
+    n->stats.txn_readers_aborted += locks_make_way(&g->locks, request);
+    if (g->locks.owners != owners) group_signal(g, CAUSE_LOCK); /* their other keys are free */
+    *stalls_at = n->now + SLOW_HOLDER; /* it may still have to wait for the disk */
+    return true;
+}
+
+bool lock_order_retry(struct group *g, struct lock_claim *claim)
+{
+    uint64_t now = g->node->now;
+    claim->request.aborts_readers_before = reader_cutoff(claim->since, now);
+    if (now >= claim->deferred_until && take_turn(g, &claim->request, &claim->stalls_at))
+        return true;
+    group_look_at(g, now + RECHECK_EVERY);
+    return false;
+}
+
+static struct lock_claim *claim_begin(struct group *g, const struct lock_request *request,
+                                      bool pops)
+{
+    struct lock_claim *claim = lock_queue_add(&g->lock_queue, request, pops);
+    claim->since = g->node->now;
+    claim->stalls_at = claim->since + SLOW_HOLDER;
+    return claim;
+}
+
+bool lock_order_admits_locks(struct group *g, const struct lock_request *request,
+                             struct lock_claim **claim)
+{
+    uint64_t stalls_at;
+    if (!*claim && take_turn(g, request, &stalls_at)) return true;
+    if (!*claim) *claim = claim_begin(g, request, false);
+    return lock_order_retry(g, *claim);
+}
+
+/* A command of one group is younger than every transaction that the group has seen. It therefore
+ * waits for the present owners, and transactions that begin later wait for it. */
+static struct lock_claim *command_claim(struct group *g, const struct command *cmd,
+                                        const struct cmd_args *a)
+{
+    struct buf items = {0};
+    txn_items(cmd, a, txn_mode(cmd), &items);
+    struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
+    if (MUTANT(MUTANT_LOCK_WRITER_OLDEST)) request.start = 0;
+    struct lock_claim *claim = claim_begin(g, &request, cmd->awaits == 'l' || cmd->awaits == 'z');
+    buf_deinit(&items);
+    return claim;
+}
+
+bool lock_order_admits_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                               struct lock_claim **claim)
+{
+    if (txn_admits(&g->locks, cmd, a, g->node->now)) return true;
+    if (*claim) return false;
+    *claim = command_claim(g, cmd, a);
+    return lock_order_retry(g, *claim) && txn_admits(&g->locks, cmd, a, g->node->now);
+}
+
+void lock_order_add_key(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                        const struct view *v, struct lock_claim **claim)
+{
+    if (!*claim) *claim = command_claim(g, cmd, a);
+    lock_queue_extend(*claim, buf_bytes(&v->locked));
+}
+
+/* ---- blocking pops ----
+ *
+ * A pop that arrives while a transaction pushes to its key waits at the leader. A client that has
+ * been blocked for longer needs a round trip once it is woken, so it would lose every item to such
+ * newcomers. The newcomer therefore waits once more, until the woken client has had its turn. */
+
+static void pop_defer(void *ctx, struct lock_claim *claim)
+{
+    struct group *g = ctx;
+    if (claim->deferred_until || MUTANT(MUTANT_LOCK_POP_OVERTAKES)) return;
+    claim->deferred_until = g->node->now + POP_DEFER_MAX;
+    claim->deferred_by = g->load;
+    claim->stalls_at = 0; /* the woken client may need a lock itself: BLMOVE over groups */
+}
+
+static void pop_resume(void *ctx, struct lock_claim *claim)
+{
+    struct group *g = ctx;
+    if (claim->deferred_until <= g->node->now) return;
+    claim->deferred_until = g->node->now;
+    group_signal(g, CAUSE_LOCK);
+}
+
+/* One command may write a key several times; g->load tells commands apart. */
+static void pop_resume_later(void *ctx, struct lock_claim *claim)
+{
+    const struct group *g = ctx;
+    if (claim->deferred_by != g->load) pop_resume(ctx, claim);
+}
+
+void lock_order_key_written(struct group *g, struct bytes key, bool woke)
+{
+    lock_queue_pops(&g->lock_queue, key, pop_resume_later, g);
+    if (woke) lock_queue_pops(&g->lock_queue, key, pop_defer, g);
+}
+
+void lock_order_key_empty(struct group *g, struct bytes key)
+{
+    lock_queue_pops(&g->lock_queue, key, pop_resume, g);
+}

@@ -1,0 +1,136 @@
+#include "shard/lock_queue.h"
+#include "base/hash.h"
+#include "base/list.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+
+/* The claims on one key. Both lists have the oldest claim first. */
+struct key_line {
+    uint64_t hash;
+    struct list shared, exclusive;
+};
+
+struct claim_place {
+    struct list link;         /* in one list of its line */
+    struct claim_place *next; /* of the same claim */
+    struct key_line *line;
+    struct lock_claim *claim;
+};
+
+static struct lock_claim *claim_at(const struct list *link)
+{
+    return LIST_OF(link, struct claim_place, link)->claim;
+}
+
+/* ---- adding and removing ---- */
+
+static struct key_line *line_get_or_add(struct lock_queue *q, uint64_t hash)
+{
+    struct key_line *line = map_get(&q->keys, hash);
+    if (line) return line;
+    line = mem_alloc(sizeof *line);
+    line->hash = hash;
+    list_init(&line->shared);
+    list_init(&line->exclusive);
+    map_put(&q->keys, hash, line);
+    return line;
+}
+
+static void place_add(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    struct lock_claim *claim = ctx;
+    if (mode == LOCK_GROUP) return; /* a walk closes the group in its own way (txn_leader.c) */
+    struct key_line *line = line_get_or_add(claim->queue, hash64(key, 0));
+    struct list *head = mode == LOCK_SHARED ? &line->shared : &line->exclusive, *before = head;
+    while (before->prev != head && locks_older(&claim->request, &claim_at(before->prev)->request))
+        before = before->prev;
+    struct claim_place *place = mem_alloc(sizeof *place);
+    *place = (struct claim_place){.next = claim->places, .line = line, .claim = claim};
+    claim->places = place;
+    list_push(before, &place->link);
+}
+
+void lock_queue_extend(struct lock_claim *claim, struct bytes items)
+{
+    buf_append_bytes(&claim->items, items);
+    claim->request.items = buf_bytes(&claim->items);
+    locks_items(items, place_add, claim);
+}
+
+struct lock_claim *lock_queue_add(struct lock_queue *q, const struct lock_request *request,
+                                  bool pops)
+{
+    struct lock_claim *claim = mem_alloc(sizeof *claim);
+    *claim = (struct lock_claim){.queue = q, .request = *request, .pops = pops};
+    q->claims++;
+    q->pops += pops;
+    lock_queue_extend(claim, request->items);
+    return claim;
+}
+
+void lock_queue_remove(struct lock_claim *claim)
+{
+    struct lock_queue *q = claim->queue;
+    for (struct claim_place *place = claim->places, *next; place; place = next) {
+        struct key_line *line = place->line;
+        next = place->next;
+        list_remove(&place->link);
+        mem_free(place);
+        if (list_empty(&line->shared) && list_empty(&line->exclusive))
+            mem_free(map_remove(&q->keys, line->hash));
+    }
+    q->pops -= claim->pops;
+    if (--q->claims == 0) map_deinit(&q->keys);
+    buf_deinit(&claim->items);
+    mem_free(claim);
+}
+
+/* ---- searching ---- */
+
+struct search {
+    const struct lock_queue *queue;
+    const struct locks *locks;
+    const struct lock_request *request;
+    uint64_t now;
+    struct lock_claim *found;
+};
+
+/* Searches the claims that need the key in `mode`. */
+static void search_list(struct search *s, const struct list *head, struct bytes key,
+                        enum lock_mode mode)
+{
+    if (s->found || list_empty(head)) return;
+    bool covers_all = locks_bar(s->locks, key, mode) || MUTANT(MUTANT_LOCK_STALLED_CLAIMS);
+    for (const struct list *l = head->next; l != head && !s->found; l = l->next) {
+        struct lock_claim *claim = claim_at(l);
+        if (!locks_older(&claim->request, s->request)) return;
+        if (covers_all || s->now < claim->stalls_at) s->found = claim;
+    }
+}
+
+static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    struct search *s = ctx;
+    if (s->found || mode == LOCK_GROUP) return;
+    const struct key_line *line = map_get(&s->queue->keys, hash64(key, 0));
+    if (!line || locks_has(s->locks, s->request->id, key, mode)) return;
+    search_list(s, &line->exclusive, key, LOCK_EXCLUSIVE);
+    if (mode != LOCK_SHARED) search_list(s, &line->shared, key, LOCK_SHARED);
+}
+
+struct lock_claim *lock_queue_ahead(const struct lock_queue *q, const struct locks *locks,
+                                    const struct lock_request *request, uint64_t now)
+{
+    struct search s = {q, locks, request, now, NULL};
+    if (q->claims && !MUTANT(MUTANT_LOCK_OVERTAKES)) locks_items(request->items, search_item, &s);
+    return s.found;
+}
+
+void lock_queue_pops(const struct lock_queue *q, struct bytes key,
+                     void (*each)(void *ctx, struct lock_claim *claim), void *ctx)
+{
+    const struct key_line *line = q->pops ? map_get(&q->keys, hash64(key, 0)) : NULL;
+    if (!line) return;
+    for (const struct list *l = line->exclusive.next; l != &line->exclusive; l = l->next)
+        if (claim_at(l)->pops) each(ctx, claim_at(l));
+}

@@ -1,0 +1,460 @@
+/* Waiting for locks, on a simulated cluster (docs/TXN.md, "Waiting for locks"). All times are the
+ * simulated world's. With four groups, the keys a, b, c and d are in four different ones. */
+#include "cluster.h"
+
+#include "ring/ring.h"
+#include "ring/slot.h"
+
+#define OK  "+OK\r\n"
+#define NIL "$-1\r\n"
+#define ONE "$1\r\n1\r\n"
+#define TWO "$1\r\n2\r\n"
+
+static uint64_t now_ms(const struct cluster *c)
+{
+    return world_now(c->w) / 1000000;
+}
+
+static void says_within(struct client *k, const char *line, const char *reply, uint64_t ms)
+{
+    uint64_t began = now_ms(k->cluster);
+    client_says(k, line, reply);
+    assert_in_range(now_ms(k->cluster) - began, 0, ms);
+}
+
+static void expect_nothing_for(struct client *k, uint64_t ms)
+{
+    cluster_run(k->cluster, ms);
+    assert_int_equal(k->got.size, 0);
+}
+
+static void expect_reply_with(struct client *k, const char *text)
+{
+    struct buf storage = {0};
+    struct bytes reply = client_reply(k, &storage);
+    if (!memmem(reply.data, reply.size, text, strlen(text)))
+        fail_msg("no '%s' in %.*s", text, (int)reply.size, (const char *)reply.data);
+    buf_deinit(&storage);
+}
+
+static void says_aborted(struct client *k, const char *line)
+{
+    client_say(k, "%s", line);
+    expect_reply_with(k, "-TXNABORT ");
+}
+
+/* Opens a transaction that may last an hour, and runs one command in it. */
+static struct client *begin_with(struct cluster *c, uint32_t node, const char *line,
+                                 const char *reply)
+{
+    struct client *k = client_open(c, node);
+    client_says(k, "BEGIN TIMEOUT 3600000", OK);
+    client_says(k, line, reply);
+    return k;
+}
+
+/* Returns a client of node 0. The keys a, b, c and d are 1. */
+static struct client *start(struct cluster *c)
+{
+    cluster_init(c, 3, 4, 3);
+    cluster_run(c, 2000); /* the leaderships go home */
+    struct client *k = client_open(c, 0);
+    client_says(k, "MSET a 1 b 1 c 1 d 1", OK);
+    cluster_run(c, 50);
+    return k;
+}
+
+/* ---- the queue ---- */
+
+static const char *const writes_of_a[][2] = {
+    {"SET a 2", OK},
+    {"MSET a 2 b 2", OK},
+    {"IDEMPOTENT token SET a 2", OK},
+    {"EVAL \"return redis.call('set','a',2)\" 1 {a}other", OK}, /* a is not declared */
+};
+#define WRITES_OF_A (sizeof writes_of_a / sizeof *writes_of_a)
+
+TEST(a_later_reader_waits_behind_a_writer_that_waits_for_an_earlier_one)
+{
+    struct cluster c;
+    struct client *writer = start(&c);
+    for (uint32_t i = 0; i < WRITES_OF_A; i++) {
+        struct client *early = begin_with(&c, i % 3, "GET a", ONE);
+        client_say(writer, "%s", writes_of_a[i][0]);
+        expect_nothing_for(writer, 50);
+        struct client *late = client_open(&c, (i + 1) % 3);
+        client_say(late, "MGET a c");
+        expect_nothing_for(late, 50);
+        says_within(client_open(&c, 2), "GET a", ONE, 20); /* a read of one group takes no lock */
+        client_says(early, "COMMIT", OK);
+        client_expect(writer, writes_of_a[i][1]);
+        client_expect(late, "*2\r\n" TWO ONE);
+        client_says(writer, "SET a 1", OK);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(an_earlier_reader_may_still_write_the_key_that_a_writer_waits_for)
+{
+    struct cluster c;
+    struct client *writer = start(&c), *early = begin_with(&c, 1, "GET a", ONE);
+    client_say(writer, "INCRBY a 10");
+    expect_nothing_for(writer, 50);
+    says_within(early, "INCR a", ":2\r\n", 20);
+    client_says(early, "COMMIT", OK);
+    client_expect(writer, ":12\r\n");
+    cluster_deinit(&c);
+}
+
+/* With first-come order each transaction would wait behind a writer that waits for the other. */
+TEST(two_writers_and_two_readers_in_opposite_order_do_not_deadlock)
+{
+    struct cluster c;
+    struct client *writer_a = start(&c), *writer_b = client_open(&c, 1);
+    struct client *first = begin_with(&c, 1, "GET a", ONE);
+    struct client *second = begin_with(&c, 2, "GET b", ONE);
+    client_say(writer_a, "SET a 2");
+    client_say(writer_b, "SET b 2");
+    cluster_run(&c, 20);
+    client_say(second, "GET a");
+    says_within(first, "GET b", ONE, 20);
+    client_says(first, "COMMIT", OK);
+    client_expect(writer_a, OK);
+    client_expect(second, TWO);
+    client_says(second, "COMMIT", OK);
+    client_expect(writer_b, OK);
+    cluster_deinit(&c);
+}
+
+TEST(a_writer_that_hangs_up_lets_the_readers_behind_it_go_on)
+{
+    struct cluster c;
+    struct client *late = start(&c), *early = begin_with(&c, 1, "GET a", ONE);
+    struct client *writer = client_open(&c, cluster_leader(&c, 3));
+    client_say(writer, "MSET a 2 b 2");
+    cluster_run(&c, 20);
+    client_say(late, "MGET a c");
+    expect_nothing_for(late, 20);
+    client_close(writer);
+    client_expect(late, "*2\r\n" ONE ONE);
+    client_says(early, "COMMIT", OK);
+    cluster_deinit(&c);
+}
+
+/* ---- readers that do not end ---- */
+
+TEST(a_writer_aborts_an_idle_reader_which_can_neither_read_on_nor_commit)
+{
+    struct cluster c;
+    struct client *writer = start(&c);
+    for (uint32_t i = 0; i < WRITES_OF_A; i++) {
+        struct client *reads = begin_with(&c, i % 3, "GET a", ONE);
+        struct client *commits = begin_with(&c, (i + 1) % 3, "GET a", ONE);
+        says_within(writer, writes_of_a[i][0], writes_of_a[i][1], 1200);
+        says_aborted(reads, "GET b");
+        says_aborted(reads, "COMMIT");
+        says_aborted(commits, "COMMIT");
+        client_says(writer, "SET a 1", OK);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(an_idle_reader_keeps_its_locks_while_no_writer_needs_them)
+{
+    struct cluster c;
+    struct client *other = start(&c), *reader = begin_with(&c, 1, "GET a", ONE);
+    cluster_run(&c, 20000);
+    client_says(other, "SET {a}other 2", OK);
+    client_says(other, "MGET a b", "*2\r\n" ONE ONE);
+    client_says(reader, "GET b", ONE);
+    client_says(reader, "COMMIT", OK);
+    cluster_deinit(&c);
+}
+
+/* The reader's commands go to another group than the one in which the writer waits. */
+TEST(an_active_reader_gets_two_seconds)
+{
+    struct cluster c;
+    struct client *writer = start(&c), *reader = begin_with(&c, 1, "GET a", ONE);
+    client_say(writer, "SET a 2");
+    for (int i = 0; i < 9; i++) {
+        expect_nothing_for(writer, 200);
+        client_says(reader, "GET b", ONE);
+    }
+    cluster_run(&c, 300);
+    assert_int_not_equal(writer->got.size, 0);
+    client_expect(writer, OK);
+    says_aborted(reader, "COMMIT");
+    cluster_deinit(&c);
+}
+
+TEST(a_reader_that_has_written_the_key_since_is_not_aborted)
+{
+    struct cluster c;
+    struct client *writer = start(&c), *owner = begin_with(&c, 1, "GET a", ONE);
+    client_says(owner, "INCR a", ":2\r\n");
+    client_say(writer, "INCR a");
+    expect_nothing_for(writer, 4000);
+    client_says(owner, "COMMIT", OK);
+    client_expect(writer, ":3\r\n");
+    cluster_deinit(&c);
+}
+
+/* Reading an expired key deletes it. The first reader keeps the key from being deleted, and the
+ * second one locks it exclusively in order to delete it. */
+TEST(an_idle_reader_of_a_key_that_expires_blocks_neither_reads_nor_writes)
+{
+    struct cluster c;
+    struct client *other = start(&c);
+    client_says(other, "PSETEX a 300 1", OK);
+    struct client *reader = begin_with(&c, 1, "GET a", ONE);
+    cluster_run(&c, 400);
+    says_within(other, "GET a", NIL, 1200);
+    says_aborted(reader, "COMMIT");
+
+    client_says(other, "PSETEX a 300 1", OK);
+    reader = begin_with(&c, 1, "GET a", ONE);
+    cluster_run(&c, 400);
+    client_says(reader, "GET a", NIL);
+    says_within(other, "SET a 2", OK, 1200);
+    says_aborted(reader, "COMMIT");
+    cluster_deinit(&c);
+}
+
+/* ---- transactions that wait for one group ---- */
+
+TEST(a_move_to_a_locked_list_does_not_block_pushes_to_its_source)
+{
+    static const char *const moves[][2] = {
+        {"BLMOVE {b}from {a}to LEFT LEFT 0", "{b}from"},
+        {"BLMOVE {a}from {a}to LEFT LEFT 0", "{a}from"}, /* of one group */
+        {"EVAL \"return redis.call('lmove',KEYS[1],'{a}to','left','left')\" 1 {c}from", "{c}from"}};
+    struct cluster c;
+    struct client *mover = start(&c), *pusher = client_open(&c, 2);
+    char line[80];
+    for (size_t i = 0; i < sizeof moves / sizeof *moves; i++) {
+        struct client *owner = begin_with(&c, 1, "LPUSH {a}to x", ":1\r\n");
+        snprintf(line, sizeof line, "RPUSH %s 1", moves[i][1]);
+        client_says(pusher, line, ":1\r\n");
+        client_say(mover, "%s", moves[i][0]);
+        cluster_run(&c, 50);
+        says_within(pusher, line, ":2\r\n", 300);
+        cluster_run(&c, 600);
+        for (int n = 0; n < 5; n++) { /* a transaction over groups, which needs a lock */
+            snprintf(line, sizeof line, "LMOVE {d}none %s LEFT LEFT", moves[i][1]);
+            says_within(pusher, line, NIL, 20);
+            expect_nothing_for(mover, 600);
+        }
+        client_says(owner, "ROLLBACK", OK);
+        client_expect(mover, ONE);
+        client_says(pusher, "DEL {a}to", ":1\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+/* Five nodes. If the two `doomed` ones die, the group of `stopped` has no majority any more, while
+ * the leader of the group of `healthy` and its majority live on. */
+struct outage {
+    uint32_t doomed[2], survivor;
+    char stopped[16], healthy[16];
+};
+
+static bool has_replica(struct cluster *c, uint32_t group, uint32_t node)
+{
+    struct ring_row row;
+    assert_true(node_ring_row(c->member[0].node, RING_ROW_GROUP, group, &row));
+    return paxos_config_member(&row.group.config, (uint16_t)(node + 1)) >= 0;
+}
+
+static void key_in_group(char key[16], uint32_t group)
+{
+    for (int i = 0; i == 0 || slot_of(bytes_str(key)) / (SLOT_COUNT / 4) != group; i++)
+        snprintf(key, 16, "k%d", i);
+}
+
+static bool outage_find(struct cluster *c, struct outage *o, uint32_t x, uint32_t y)
+{
+    bool stops = false, lives = false;
+    for (uint32_t g = 0; g < 4; g++) {
+        uint32_t lost = has_replica(c, g, x) + has_replica(c, g, y), leader = cluster_leader(c, g);
+        if (lost == 2) key_in_group(o->stopped, g), stops = true;
+        if (lost < 2 && leader != x && leader != y)
+            key_in_group(o->healthy, g), lives = true, o->survivor = leader;
+    }
+    o->doomed[0] = x, o->doomed[1] = y;
+    return stops && lives;
+}
+
+static struct outage outage_plan(struct cluster *c)
+{
+    struct outage o;
+    cluster_init(c, 5, 4, 3);
+    cluster_run(c, 2000);
+    struct client *k = client_open(c, 0);
+    client_say(k, "SYNOD SET moves-max 0");
+    expect_reply_with(k, "");
+    for (uint32_t x = 0; x < 5; x++)
+        for (uint32_t y = 0; y < x; y++)
+            if (outage_find(c, &o, x, y)) return o;
+    fail();
+    return o;
+}
+
+static void outage_begin(struct cluster *c, const struct outage *o)
+{
+    cluster_kill(c, o->doomed[0]);
+    cluster_kill(c, o->doomed[1]);
+}
+
+TEST(a_transaction_that_waits_for_a_stopped_group_leaves_healthy_keys_free)
+{
+    struct cluster c;
+    struct outage o = outage_plan(&c);
+    struct client *k = client_open(&c, o.survivor), *other = client_open(&c, o.survivor);
+    char line[40];
+    snprintf(line, sizeof line, "SET %s 2", o.healthy);
+    outage_begin(&c, &o);
+    client_say(k, "MSET %s 1 %s 1", o.healthy, o.stopped);
+    for (int i = 0; i < 10; i++) {
+        cluster_run(&c, 300);
+        says_within(other, line, OK, 20);
+    }
+    assert_int_equal(k->got.size, 0);
+    cluster_start(&c, o.doomed[0]);
+    client_expect(k, OK); /* it has waited, and was not refused */
+    client_say(other, "MGET %s %s", o.healthy, o.stopped);
+    client_expect(other, "*2\r\n" ONE ONE);
+    cluster_deinit(&c);
+}
+
+TEST(a_begin_that_waits_for_a_stopped_group_is_aborted_and_told_why)
+{
+    struct cluster c;
+    struct outage o = outage_plan(&c);
+    char line[40];
+    snprintf(line, sizeof line, "SET %s 1", o.healthy);
+    struct client *k = begin_with(&c, o.survivor, line, OK);
+    outage_begin(&c, &o);
+    client_say(k, "SET %s 1", o.stopped);
+    says_within(client_open(&c, o.survivor), line, OK, 1600);
+    expect_reply_with(k, "-TXNABORT a group of this transaction did not answer");
+    cluster_deinit(&c);
+}
+
+/* The votes are slow, because the disks are. */
+TEST(a_transaction_keeps_its_locks_once_prepare_is_sent)
+{
+    struct cluster c;
+    struct client *k = start(&c), *other = client_open(&c, 1);
+    for (uint32_t n = 0; n < 3; n++) world_disk(c.w, n)->write_ns = 400000000;
+    client_say(k, "MSET a 2 b 2");
+    cluster_run(&c, 20);
+    client_says(other, "GET a", TWO);
+    client_expect(k, OK);
+    client_say(k, "INFO stats");
+    expect_reply_with(k, "transactions_retried:0\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- splits ---- */
+
+static bool group_exists(struct cluster *c, uint32_t group)
+{
+    struct ring_row row;
+    return node_ring_row(c->member[0].node, RING_ROW_GROUP, group, &row) &&
+           row.group.state == RING_GROUP_SERVING;
+}
+
+TEST(a_split_waits_for_an_older_transaction_and_does_not_hold_up_younger_ones)
+{
+    struct cluster c;
+    struct client *other = start(&c), *older = begin_with(&c, 1, "SET a 2", OK);
+    client_say(other, "SYNOD GROUP SPLIT 3");
+    expect_reply_with(other, ":");
+    for (int i = 0; i < 6; i++) {
+        cluster_run(&c, 500);
+        says_within(other, "MSET {a}other 1 b 1", OK, 20);
+    }
+    assert_false(group_exists(&c, 4));
+    client_says(older, "COMMIT", OK);
+    cluster_run(&c, 2000);
+    assert_true(group_exists(&c, 4));
+    client_says(other, "GET a", TWO);
+    cluster_deinit(&c);
+}
+
+TEST(an_idle_transaction_delays_a_split_by_ten_seconds_at_most)
+{
+    struct cluster c;
+    struct client *other = start(&c), *idle = begin_with(&c, 1, "SET a 2", OK);
+    client_say(other, "SYNOD GROUP SPLIT 3");
+    expect_reply_with(other, ":");
+    cluster_run(&c, 12000);
+    assert_true(group_exists(&c, 4));
+    says_aborted(idle, "COMMIT");
+    cluster_deinit(&c);
+}
+
+/* Each split is asked for as soon as the last one is done. The transactions use every group. */
+TEST(transactions_over_all_groups_commit_between_repeated_splits)
+{
+    struct cluster c;
+    struct client *k = start(&c), *oper = client_open(&c, 1);
+    struct buf mset = {0};
+    buf_printf(&mset, "MSET");
+    for (int i = 0; i < 60; i++) buf_printf(&mset, " k%d 1", i);
+    buf_printf(&mset, "\r\n");
+    uint64_t sent_at = 0;
+    for (uint32_t born = 4; born < 20; born++) {
+        client_say(oper, "SYNOD GROUP SPLIT %u", born - 4);
+        expect_reply_with(oper, ":");
+        for (uint64_t asked_at = now_ms(&c); !group_exists(&c, born); cluster_run(&c, 10)) {
+            if (k->got.size) client_expect(k, OK), sent_at = 0;
+            if (!sent_at) client_send(k, buf_bytes(&mset)), sent_at = now_ms(&c);
+            assert_in_range(now_ms(&c) - sent_at, 0, 1000);
+            assert_in_range(now_ms(&c) - asked_at, 0, 5000);
+        }
+    }
+    buf_deinit(&mset);
+    cluster_deinit(&c);
+}
+
+/* ---- blocking pops ---- */
+
+/* The fault that simulator seed 40925 found. */
+TEST(a_pop_that_arrives_while_a_transaction_pushes_does_not_overtake_a_blocked_client)
+{
+    struct cluster c;
+    struct client *other = start(&c);
+    for (uint32_t i = 0; i < 4; i++) {
+        struct client *blocked = client_open(&c, i % 3), *newcomer = client_open(&c, i / 2);
+        client_say(blocked, "BLPOP {a}q 0");
+        cluster_run(&c, 50);
+        struct client *pusher = begin_with(&c, 2, "RPUSH {a}q 1", ":1\r\n");
+        client_say(newcomer, "BLPOP {a}q 0");
+        cluster_run(&c, 50);
+        client_says(pusher, "COMMIT", OK);
+        client_expect(blocked, "*2\r\n$4\r\n{a}q\r\n" ONE);
+        says_within(other, "RPUSH {a}q 2", ":1\r\n", 20);
+        client_expect(newcomer, "*2\r\n$4\r\n{a}q\r\n" TWO);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(the_pop_goes_on_as_soon_as_the_blocked_client_has_its_item)
+{
+    struct cluster c;
+    struct client *blocked = start(&c), *newcomer = client_open(&c, 1);
+    client_say(blocked, "BLPOP {a}q 0");
+    cluster_run(&c, 50);
+    struct client *pusher = begin_with(&c, 2, "RPUSH {a}q 1 2", ":2\r\n");
+    client_say(newcomer, "BLPOP {a}q 0");
+    cluster_run(&c, 50);
+    client_says(pusher, "COMMIT", OK);
+    uint64_t committed_at = now_ms(&c);
+    client_expect(newcomer, "*2\r\n$4\r\n{a}q\r\n" TWO);
+    assert_in_range(now_ms(&c) - committed_at, 0, 20);
+    cluster_deinit(&c);
+}
+
+TEST_MAIN
