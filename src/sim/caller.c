@@ -44,6 +44,8 @@ void caller_begin(struct caller *c, const char *asks)
     c->refusal[0] = 0;
     c->step_by_step = prng_chance(&c->all->random, c->all->step_ppm);
     c->opened = false;
+    c->pause_after = 0;
+    c->pause_ns = 0;
 }
 
 void caller_begin_open(struct caller *c, const char *asks)
@@ -90,6 +92,7 @@ static void caller_ended(struct caller *c, enum caller_outcome how, struct bytes
 {
     c->all->owner->ended(c->all->ctx, c, how, whole);
     c->asks = NULL;
+    c->resume_at = 0;
 }
 
 /* No answer. What was not sent whole is not done. */
@@ -146,7 +149,10 @@ static void caller_goes_on_open(struct caller *c, struct bytes whole)
         caller_strange(c, whole);
     } else {
         if (c->answered > 1) buf_append_bytes(&c->replies, whole);
-        caller_send(c);
+        if (c->answered == c->pause_after)
+            c->resume_at = io_now(c->all->io) + c->pause_ns;
+        else
+            caller_send(c);
     }
 }
 
@@ -282,6 +288,8 @@ static uint64_t caller_turn(struct caller *c, uint64_t now)
         if (all->owner->ask(all->ctx, c)) caller_send(c);
     }
     if (c->open && !c->asks) return c->next_at;
+    if (now < c->resume_at) return c->resume_at;
+    if (c->resume_at) c->resume_at = 0, caller_send(c);
     if (now < c->asked_at + all->timeout_ns) return c->asked_at + all->timeout_ns;
     world_say(all->s->w, all->s->clients_host, "%s %u hears nothing from node %u: %s",
               all->owner->name, c->id, c->node + 1, c->open ? c->asks : "connect");

@@ -37,8 +37,12 @@ struct caller {
     bool step_by_step; /* each command is sent when the one before is answered */
     bool opened;       /* from BEGIN to COMMIT: each is answered, in `replies` */
     struct buf replies;
-    char refusal[80]; /* of what is asked: the first */
-    char said[80];    /* the last refusal */
+    /* An opened one sends nothing for pause_ns after this many answers; 0: no pause. */
+    uint32_t pause_after;
+    uint64_t pause_ns;
+    uint64_t resume_at; /* of a pause that is under way; 0: none is */
+    char refusal[80];   /* of what is asked: the first */
+    char said[80];      /* the last refusal */
 };
 
 struct caller_owner {

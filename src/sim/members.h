@@ -109,6 +109,7 @@ struct agreement {
 struct append_work;
 struct askers;
 struct queues;
+struct readers;
 struct bank;
 struct clerks;
 struct cuts;
@@ -148,6 +149,7 @@ struct sim {
     struct append_work *append; /* NULL: this seed has none */
     struct askers *askers;      /* the same */
     struct queues *queues;      /* the same */
+    struct readers *readers;    /* the same */
     struct onlookers *onlookers;
     struct listeners *listeners;
     struct operator* operator;

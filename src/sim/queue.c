@@ -158,21 +158,11 @@ void queues_judge(struct queues *q)
 static const struct caller_owner queues_owner = {"taker", 'Q', queues_ask, queues_ended,
                                                  .anywhere = true};
 
-static bool draws_queues(const struct sim *s, struct prng *random)
-{
-    prng_init(random, hash_mix(s->options.seed ^ 0x7175657565));
-    return prng_below(random, 3) == 0;
-}
-
-bool queues_take_part(const struct sim *s)
-{
-    return draws_queues(s, &(struct prng){0});
-}
-
 struct queues *queues_new(struct sim *s)
 {
     struct prng random;
-    if (!draws_queues(s, &random)) return NULL;
+    prng_init(&random, hash_mix(s->options.seed ^ 0x7175657565));
+    if (prng_below(&random, 3)) return NULL;
     struct queues *q = mem_zalloc(sizeof *q);
     q->callers = (struct callers){.owner = &queues_owner, .ctx = q, .random = random};
     q->callers.count = (uint32_t)draw(q, 3, CALLERS_MAX);

@@ -14,10 +14,9 @@ struct queues;
 /* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
  * functions below. */
 struct queues *queues_new(struct sim *s);
-bool queues_take_part(const struct sim *s); /* in this run; may be asked before it begins */
-void queues_free(struct queues *q);         /* after workload_free */
-void queues_demand(struct queues *q);       /* each taker must get one more job */
-void queues_quiet(struct queues *q);        /* no new jobs: what is there is taken */
+void queues_free(struct queues *q);   /* after workload_free */
+void queues_demand(struct queues *q); /* each taker must get one more job */
+void queues_quiet(struct queues *q);  /* no new jobs: what is there is taken */
 bool queues_satisfied(const struct queues *q, char *missing, size_t size);
 void queues_judge(struct queues *q);
 

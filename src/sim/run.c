@@ -10,6 +10,7 @@
 #include "sim/jobs.h"
 #include "sim/once.h"
 #include "sim/queue.h"
+#include "sim/readers.h"
 #include "sim/onlook.h"
 
 #include <stdarg.h>
@@ -142,9 +143,6 @@ static void draw_knobs(struct sim *s)
                         : draw(s, 1, c->election_ms < 640 ? c->election_ms / 16 : 40) * MILLISECOND;
     s->write_ns = PICK(s, 80 * MICROSECOND, 80 * MICROSECOND, MILLISECOND, 8 * MILLISECOND);
     c->read_ns = PICK(s, 0, 0, 1, 1000); /* 1: each command is done on another thread */
-    /* But for single pushes beside takers, who must be served in turn: a push that locks its key
-     * lets newcomers pass those who wait (docs/GUARANTEES.md; seed 40925). */
-    if (c->read_ns == 1 && queues_take_part(s)) c->write_ns = 5000;
     s->result->cover.quorum_reads += c->read_mode == NODE_READ_QUORUM;
     s->result->cover.one_node += s->founders == 1;
     s->result->cover.five_nodes += s->founders == 5;
@@ -242,6 +240,7 @@ static bool callers_answered(struct sim *s, char *missing, size_t size)
     return bank_satisfied(s->bank, missing, size) && append_satisfied(s->append, missing, size) &&
            askers_satisfied(s->askers, missing, size) && cuts_satisfied(s->cuts, missing, size) &&
            queues_satisfied(s->queues, missing, size) &&
+           readers_satisfied(s->readers, missing, size) &&
            listeners_satisfied(s->listeners, missing, size);
 }
 
@@ -290,6 +289,7 @@ static void phase_liveness(struct sim *s)
     append_demand(s->append);
     askers_demand(s->askers);
     queues_demand(s->queues);
+    readers_demand(s->readers);
     listeners_demand(s->listeners);
     cuts_demand(s->cuts);
     clerks_demand(s->clerks);
@@ -303,6 +303,7 @@ static void phase_liveness(struct sim *s)
     append_quiet(s->append);
     askers_quiet(s->askers);
     queues_quiet(s->queues);
+    readers_quiet(s->readers);
     listeners_quiet(s->listeners);
     onlookers_quiet(s->onlookers);
     cuts_quiet(s->cuts);
@@ -369,6 +370,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->append = append_new(s);
     s->askers = askers_new(s);
     s->queues = queues_new(s);
+    s->readers = readers_new(s);
     s->onlookers = onlookers_new(s);
     s->listeners = listeners_new(s);
     s->cuts = cuts_new(s);
@@ -404,6 +406,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     append_free(s->append);
     askers_free(s->askers);
     queues_free(s->queues);
+    readers_free(s->readers);
     listeners_free(s->listeners);
     onlookers_free(s->onlookers);
     operator_free(s->operator);

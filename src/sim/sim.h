@@ -88,6 +88,8 @@ struct sim_options {
     X(scribes) X(lists) X(lists_opened) X(lists_done) X(lists_refused) X(lists_unknown)                            \
     X(onlookers) X(looks) X(stale_reads) X(listeners) X(messages) X(invalidated)                   \
     X(queues) X(queue_given) X(queue_taken) X(queue_unsure) X(queue_lost)                          \
+    X(readers) X(readers_committed) X(readers_overlapped) X(idle_readers_aborted)                  \
+    X(writes_beside_readers) X(writes_past_idle_readers)                                           \
     X(once_asked) X(once_done) X(once_again)                                                       \
     X(cutters) X(cuts) X(cuts_read) X(cuts_refused) X(cuts_unread) X(chains)                       \
     X(clerks) X(jobs) X(jobs_ended) X(jobs_judged) X(jobs_into) X(jobs_failed) X(jobs_cancelled)   \
