@@ -193,7 +193,8 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     h->asked_pool = pool_new(2, false, host_pool_wake, h);
     h->file_pool = pool_new(2, false, host_pool_wake, h);
     h->tls_pool = pool_new(1, false, host_pool_wake, h);
-    h->name_pool = pool_new(1, false, host_pool_wake, h);
+    h->name_pool = pool_new(NAMES_THREADS_MAX, false, host_pool_wake, h);
+    list_init(&h->names);
     h->batch_pool =
         pool_new(options->batch_threads ? options->batch_threads : 2, true, host_pool_wake, h);
     h->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
@@ -223,6 +224,7 @@ void host_free(struct host *h)
     if (!h) return;
     ASSERT(!h->entered || pthread_equal(h->thread, pthread_self()));
     pool_free(h->name_pool), pool_free(h->tls_pool); /* connections wait for them */
+    names_free(h);
     if (h->poller) {
         conn_drop_all(h);
         h->ops->stop(h);

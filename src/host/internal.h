@@ -187,6 +187,7 @@ struct host {
     struct pool *batch_pool; /* ... that is `batch` */
     struct pool *asked_pool; /* ... that is `asked` */
     struct pool *name_pool;  /* names.c */
+    struct list names;       /* names.c: those dialled recently */
     struct pool *file_pool;  /* file_pool.c: never behind slow work */
     enum host_writes writes; /* AUTO: by threads for a while after computed_at */
     uint64_t computed_at;    /* when work that is `batch` was last given out; 0: never */
@@ -286,6 +287,8 @@ void turns_get(struct io *io, struct io_turns *out);
 
 /* ---- names.c ---- */
 
+#define NAMES_THREADS_MAX 64     /* one for each node of the largest cluster */
+void names_free(struct host *h); /* after the name pool is freed */
 /* Finds c's address, "name:port", and makes it ready. False: no such address. */
 bool names_look(struct host *h, struct conn *c, const char *address);
 

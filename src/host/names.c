@@ -1,5 +1,10 @@
-/* Names of hosts, looked up at each dial: a node may live elsewhere by then. A name server may take
- * its time, so that is done on a thread that no disk waits for. */
+/* DNS lookups for outgoing connections. A name is looked up at each dial, because a node may have
+ * moved.
+ *
+ * A lookup can take many seconds and cannot be cancelled, whereas a node abandons a dial after one
+ * second and dials again. Therefore each address has at most one lookup in flight, on a thread of
+ * its own, and all dials of the address share it. The answer of a slow lookup is kept briefly, or
+ * else no dial might live long enough to use it. */
 #include "base/mem.h"
 #include "host/internal.h"
 
@@ -7,61 +12,163 @@
 #include <netdb.h>
 #include <stdio.h>
 
-struct lookup {
+#define SECOND_NS     1000000000ull
+#define SLOW_NS       (SECOND_NS / 2)
+#define KEEP_NS       (5 * SECOND_NS)  /* the answer of a slow lookup */
+#define WARN_EVERY_NS (60 * SECOND_NS) /* for one address */
+
+struct name {
     struct pool_job job;
-    struct conn *conn;
-    char host[256], port[8];
+    struct list link; /* host.names */
+    struct host *host;
+    char hostname[256], port[8];
+    struct list waiters;
+    bool in_flight;
+    uint64_t started_at, kept_until, quiet_until; /* host_now() */
+    /* These belong to the pool thread while the lookup is in flight. */
     union host_address address; /* family 0: none was found */
+    int error;                  /* of getaddrinfo */
+};
+
+struct waiter {
+    struct list link;
+    struct conn *conn; /* `lent`, so it is not freed */
 };
 
 /* Nodes listen on IPv4 unless they are told otherwise, so that goes first. */
 static void lookup_run(struct pool_job *job)
 {
-    struct lookup *l = (struct lookup *)job;
+    struct name *n = (struct name *)job;
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM}, *found = NULL;
-    if (getaddrinfo(l->host, l->port, &hints, &found) != 0) return;
+    n->address = (union host_address){0};
+    n->error = getaddrinfo(n->hostname, n->port, &hints, &found);
+    if (n->error) return;
     const struct addrinfo *best = found;
     while (best && best->ai_family != AF_INET) best = best->ai_next;
     if (!best) best = found;
-    if (best && best->ai_addrlen <= sizeof l->address)
-        memcpy(&l->address, best->ai_addr, best->ai_addrlen);
+    if (best && best->ai_addrlen <= sizeof n->address)
+        memcpy(&n->address, best->ai_addr, best->ai_addrlen);
     freeaddrinfo(found);
+}
+
+static void warn(struct name *n, const char *outcome, const char *reason)
+{
+    uint64_t now = host_now();
+    if (now < n->quiet_until) return;
+    n->quiet_until = now + WARN_EVERY_NS;
+    host_log(n->host, LOG_LEVEL_WARN, "the DNS lookup of %s %s after %llu ms: %s", n->hostname,
+             outcome, (unsigned long long)((now - n->started_at) / 1000000), reason);
+}
+
+/* Returns the waiter's connection, which may be freed from now on if it is dead. */
+static struct conn *waiter_free(struct waiter *w)
+{
+    struct conn *c = w->conn;
+    c->lent = false;
+    list_remove(&w->link);
+    mem_free(w);
+    return c;
+}
+
+static void answer(const struct name *n, struct conn *c)
+{
+    c->address = n->address;
+    if (!n->address.any.sa_family)
+        conn_broken(c, -EHOSTUNREACH);
+    else if (c->state == CONN_STARTING)
+        conn_make_ready(n->host, c);
 }
 
 static void lookup_finish(struct pool_job *job)
 {
-    struct lookup *l = (struct lookup *)job;
-    struct conn *c = l->conn;
-    c->lent = false; /* a dead one may be freed now */
-    c->address = l->address;
-    if (!l->address.any.sa_family)
-        conn_broken(c, -EHOSTUNREACH);
-    else if (c->state == CONN_STARTING)
-        conn_make_ready(host_of(c->io.io), c);
-    mem_free(l);
+    struct name *n = (struct name *)job;
+    uint64_t now = host_now();
+    n->in_flight = false;
+    if (n->error) {
+        warn(n, "failed", gai_strerror(n->error));
+    } else if (now - n->started_at >= SLOW_NS) {
+        warn(n, "succeeded", "the name server is slow");
+        n->kept_until = now + KEEP_NS;
+    }
+    while (!list_empty(&n->waiters))
+        answer(n, waiter_free(LIST_OF(n->waiters.next, struct waiter, link)));
 }
 
 static void lookup_drop(struct pool_job *job)
 {
-    struct lookup *l = (struct lookup *)job;
-    l->conn->lent = false;
-    mem_free(l);
+    struct name *n = (struct name *)job;
+    while (!list_empty(&n->waiters))
+        (void)waiter_free(LIST_OF(n->waiters.next, struct waiter, link));
+}
+
+/* Releases the abandoned dials, so that a lookup that hangs does not accumulate connections. */
+static void drop_dead_waiters(struct name *n)
+{
+    for (struct list *l = n->waiters.next, *next; l != &n->waiters; l = next) {
+        struct waiter *w = LIST_OF(l, struct waiter, link);
+        next = l->next;
+        if (w->conn->state == CONN_DEAD) (void)waiter_free(w);
+    }
+}
+
+/* Returns the entry for an address, which is made if needed. Frees the expired entries. */
+static struct name *name_for(struct host *h, const char *hostname, const char *port)
+{
+    uint64_t now = host_now();
+    for (struct list *l = h->names.next, *next; l != &h->names; l = next) {
+        struct name *n = LIST_OF(l, struct name, link);
+        next = l->next;
+        if (strcmp(n->hostname, hostname) == 0 && strcmp(n->port, port) == 0) return n;
+        if (n->in_flight || now < n->kept_until || now < n->quiet_until) continue;
+        list_remove(l);
+        mem_free(n);
+    }
+    struct name *n = mem_zalloc(sizeof *n);
+    n->job = (struct pool_job){.run = lookup_run, .finish = lookup_finish, .drop = lookup_drop};
+    n->host = h;
+    (void)snprintf(n->hostname, sizeof n->hostname, "%s", hostname);
+    (void)snprintf(n->port, sizeof n->port, "%s", port);
+    list_init(&n->waiters);
+    list_push(&h->names, &n->link);
+    return n;
+}
+
+static void wait_for_lookup(struct name *n, struct conn *c)
+{
+    struct waiter *w = mem_alloc(sizeof *w);
+    drop_dead_waiters(n);
+    w->conn = c;
+    c->lent = true;
+    list_push(&n->waiters, &w->link);
+    if (!n->in_flight) {
+        n->in_flight = true;
+        n->started_at = host_now();
+        pool_push(n->host->name_pool, &n->job);
+    } else if (host_now() - n->started_at >= SLOW_NS) {
+        warn(n, "is still running", "the name server is slow or unreachable");
+    }
 }
 
 bool names_look(struct host *h, struct conn *c, const char *address)
 {
     const char *colon = strrchr(address, ':');
+    char hostname[256], port_text[8];
     int64_t port;
     if (!colon || colon == address || !bytes_to_i64(bytes_str(colon + 1), &port) || port < 1 ||
         port > 65535 || strpbrk(address, " []"))
         return false;
-    struct lookup *l = mem_zalloc(sizeof *l);
-    l->job = (struct pool_job){.run = lookup_run, .finish = lookup_finish, .drop = lookup_drop};
-    l->conn = c;
-    (void)snprintf(l->host, sizeof l->host, "%.*s", (int)(colon - address), address);
-    (void)snprintf(l->port, sizeof l->port, "%d", (int)port);
+    (void)snprintf(hostname, sizeof hostname, "%.*s", (int)(colon - address), address);
+    (void)snprintf(port_text, sizeof port_text, "%d", (int)port);
     (void)snprintf(c->io.peer, sizeof c->io.peer, "%s", address);
-    c->lent = true;
-    pool_push(h->name_pool, &l->job);
+    struct name *n = name_for(h, hostname, port_text);
+    if (host_now() < n->kept_until)
+        answer(n, c);
+    else
+        wait_for_lookup(n, c);
     return true;
+}
+
+void names_free(struct host *h)
+{
+    for (struct list *l; (l = list_pop(&h->names));) mem_free(LIST_OF(l, struct name, link));
 }

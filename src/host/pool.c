@@ -15,6 +15,7 @@ struct pool {
     struct list waiting, done; /* under the mutex, as is `ending` */
     bool ending;
     unsigned threads, started;
+    size_t pending; /* jobs that wait or run; under the mutex */
     bool idle;
     void (*wake)(void *ctx);
     void *ctx;
@@ -49,6 +50,7 @@ static void *pool_thread(void *arg)
         pthread_mutex_unlock(&p->mutex);
         job->run(job);
         pthread_mutex_lock(&p->mutex);
+        p->pending--;
 
         /* One wake serves all that is done until the reactor collects. */
         bool first = list_empty(&p->done);
@@ -60,25 +62,24 @@ static void *pool_thread(void *arg)
 }
 
 /* Signals are for the thread that runs the host: pool threads block them all. */
-static void pool_start(struct pool *p)
+static void pool_add_thread(struct pool *p)
 {
     sigset_t all, old;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
-    while (p->started < p->threads &&
-           pthread_create(&p->thread[p->started], NULL, pool_thread, p) == 0)
-        p->started++;
+    if (pthread_create(&p->thread[p->started], NULL, pool_thread, p) == 0) p->started++;
     pthread_sigmask(SIG_SETMASK, &old, NULL);
     ASSERT(p->started > 0); /* without a thread nothing could ever finish */
 }
 
 void pool_push(struct pool *p, struct pool_job *job)
 {
-    if (p->started == 0) pool_start(p);
     pthread_mutex_lock(&p->mutex);
     list_push(&p->waiting, &job->link);
+    bool all_busy = ++p->pending > p->started;
     pthread_cond_signal(&p->arrived);
     pthread_mutex_unlock(&p->mutex);
+    if (all_busy && p->started < p->threads) pool_add_thread(p);
 }
 
 static void pool_take(struct list *from, struct list *to)

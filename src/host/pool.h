@@ -1,8 +1,8 @@
 /* A few threads for what blocks. Jobs run in the order they came, as threads are free; each is
  * finished on the reactor.
  *
- * The threads start with the first job, so that a host which never blocks has none. pool_push and
- * pool_collect belong to the reactor; `wake` is called from pool threads. */
+ * A thread starts when a job finds all others busy, so a host that never blocks has none. pool_push
+ * and pool_collect belong to the reactor; `wake` is called from pool threads. */
 #ifndef SYNOD_HOST_POOL_H
 #define SYNOD_HOST_POOL_H
 
