@@ -265,4 +265,9 @@ void node_identified(struct node *n)
 {
     run_id_make(n);
     peers_start(n);
+    if (n->config.join && n->identity.node_count == 1 && !ring_is_cluster(n))
+        node_log(n, LOG_LEVEL_WARN,
+                 "--join is ignored because this data directory founded a cluster of one node; to "
+                 "join through %s, use an empty directory",
+                 n->config.join);
 }

@@ -160,8 +160,31 @@ static void end(struct node *n, struct peer *p, const char *text, bool spared)
                    p->id, text);
 }
 
+/* An earlier start with --found left an identity that the cluster refuses, and this start has
+ * --join. The identity never took part, so it has promised nothing and can be set aside. It is kept
+ * until a refusal proves it useless, because a new cluster cannot start without it. */
+static void join_instead(struct node *n)
+{
+    struct identity *id = &n->identity;
+    if (n->noting) return; /* the next connection is refused too */
+    id->past = true;
+    snprintf(id->join, sizeof id->join, "%s", n->config.join);
+    int error = identity_save(n->io, id);
+    if (error)
+        node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
+    else
+        node_again(n,
+                   "the cluster refuses this data directory as node %u, and it holds no data; it "
+                   "is set aside, and this node restarts to join through %s",
+                   id->node, id->join);
+}
+
 bool past_refused(struct node *n, struct peer *p, const char *text)
 {
+    if (n->identity.node_count && !n->identity.founded && n->config.join) {
+        join_instead(n);
+        return true;
+    }
     bool spared = strncmp(text, SPARED, strlen(SPARED)) == 0;
     if (!spared && strncmp(text, PAST, strlen(PAST)) != 0) return false;
     end(n, p, text + strlen(spared ? SPARED : PAST), spared);

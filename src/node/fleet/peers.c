@@ -73,9 +73,9 @@ static void copy_text(char *to, size_t size, struct bytes from)
 }
 
 /* The disk that a node had when this one first met it is the only one whose promises count. */
-static bool disk_is_known(const struct node *n, const struct peer *p, const struct wire_hello *h)
+static bool disk_is_known(const struct node *n, const struct wire_hello *h)
 {
-    uint64_t known = disk_of(n, p->id);
+    uint64_t known = disk_of(n, h->node);
     return known == h->disk || !known || MUTANT(MUTANT_LOST_DISK_REJOIN);
 }
 
@@ -147,6 +147,20 @@ static struct peer *stranger(struct node *n, uint16_t id)
     return peer_new(n, id);
 }
 
+/* The id may have been removed from the cluster since its disk was lost; then it has no peer. */
+static void refuse_new_disk(struct node *n, struct io_conn *c, uint16_t id)
+{
+    char text[280];
+    snprintf(text, sizeof text,
+             "node %u lost its disk: the cluster knows it by another one. Bring the old data "
+             "directory back, or start with --join %s instead of --found, --groups and --replicas "
+             "to rebuild it as a new node",
+             id, n->peer_address);
+    wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
+    if (n->peers[id])
+        peer_warn(n->peers[id], "refused: it came with a new disk under its old id", c->peer);
+}
+
 /* NULL: refused (the text was sent). */
 static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
@@ -174,19 +188,14 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         return NULL;
     }
     if (!p && !c->user) p = stranger(n, h->node);
+    if (!disk_is_known(n, h)) {
+        refuse_new_disk(n, c, h->node);
+        return NULL;
+    }
     if (!p) return NULL; /* it was removed; or not the one that was dialled */
     if (n->ring.epoch && h->level < n->ring.level) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_LEVEL);
         peer_warn(p, "refused: its version is older than the cluster's level", c->peer);
-        return NULL;
-    }
-    if (!disk_is_known(n, p, h)) {
-        snprintf(text, sizeof text,
-                 "node %u lost its disk: the cluster knows it by another one. Bring the old data "
-                 "directory back, or start the empty one with --join to rebuild it as a new node",
-                 p->id);
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
-        peer_warn(p, "refused: it came with a new disk under its old id", c->peer);
         return NULL;
     }
     if (past_is(n, p, h)) {
