@@ -8,10 +8,16 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A node is not heard; `synod status` names it."}
       - alert: SynodGroupWithoutLeader
-        expr: min(synod_groups_without_leader) > 0
+        # The minimum ignores a node that is cut off alone. A node that waits to join knows no groups.
+        expr: min(synod_groups_without_leader and redis_up == 1) > 0
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "Some keys are not served: their group lacks a majority."}
+      - alert: SynodClusterAbsent
+        expr: absent(synod_groups and redis_up == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No member of the cluster answers Prometheus, so no other alert can fire."}
       - alert: SynodReplicaDamaged
         expr: synod_replicas_to_rebuild > 0
         for: 10m

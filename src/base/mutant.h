@@ -203,6 +203,8 @@ enum mutant {
     MUTANT_MERGE_SKIPS_IDS = 248, /* each merge skips as many object ids as the group has used */
     MUTANT_PIN_NOT_RENEWED = 249, /* replicas release a snapshot although it was renewed */
     MUTANT_PIN_ORPHANED = 250,    /* replicas keep a snapshot that group 0 does not list */
+    /* status during an outage */
+    MUTANT_LEADER_NEVER_RETRACTS = 281, /* a leader that stepped down is still reported */
     /* what is large */
     MUTANT_BULK_FIRST = 220,     /* small frames wait behind all of a large one */
     MUTANT_ROOM_ENDLESS = 221,   /* a leader sends replies for which nobody has room */

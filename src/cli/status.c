@@ -315,6 +315,19 @@ void status_print(FILE *out, const struct overview *o)
                 (long long)days);
 }
 
+/* Returns the exit status: success only if every group is served. */
+static int status_verdict(const struct overview *o)
+{
+    fflush(stdout);
+    if (strcmp(o->state, "ok") == 0 || strcmp(o->state, "degraded") == 0) return EXIT_DONE;
+    if (strcmp(o->state, "failing") == 0)
+        return cli_fail("some groups have no leader that node %lld can reach, so their keys are "
+                        "unavailable; bring the nodes that are down back",
+                        (long long)o->self);
+    return cli_fail("the node does not take part in a cluster (state %s); its log has the reason",
+                    o->state);
+}
+
 static int status_json(struct client *c)
 {
     const struct client_reply *r = client_call(c, "SYNOD STATUS");
@@ -324,7 +337,12 @@ static int status_json(struct client *c)
                         (int)r->text.size, (const char *)r->text.data);
     fwrite(r->text.data, 1, r->text.size, stdout);
     putchar('\n');
-    return EXIT_DONE;
+    struct overview o;
+    char error[256];
+    int status = overview_read(&o, r->text, error, sizeof error) ? status_verdict(&o)
+                                                                 : cli_fail("%s", error);
+    overview_free(&o);
+    return status;
 }
 
 int cmd_status(int argc, char **argv)
@@ -337,9 +355,10 @@ int cmd_status(int argc, char **argv)
         {"json", OPTION_FLAG, &as_json, .help = "as the node says it, for programs"},
         {0},
     };
-    int status =
-        options_parse(&(struct options){"usage: synod status [--at HOST:PORT] [--json]\n", table},
-                      argc, argv, NULL, NULL);
+    int status = options_parse(&(struct options){"usage: synod status [--at HOST:PORT] [--json]\n"
+                                                 "Exits with 1 unless every group has a leader.\n",
+                                                 table},
+                               argc, argv, NULL, NULL);
     if (status != EXIT_DONE) return status;
     struct client *c = ask_connect(at);
     if (!c) return EXIT_FAILED;
@@ -348,6 +367,7 @@ int cmd_status(int argc, char **argv)
         status = status_json(c);
     } else if (overview_ask(&o, c, error, sizeof error)) {
         status_print(stdout, &o);
+        status = status_verdict(&o);
         overview_free(&o);
     } else {
         status = cli_fail("%s", error);

@@ -47,7 +47,7 @@
  *   "groups": [{
  *     "id": 0,
  *     "slots": [[0, 1023]],         ranges, ends included
- *     "leader": 1,                  node id; 0 none known
+ *     "leader": 1,                  node id; 0: no reachable node serves the group
  *     "ballot": "3.1",              round.replica; may be missing
  *     "chosen": 57,                 highest position up to which all are chosen; 0 where the
  *                                   answering node has no replica

@@ -97,6 +97,8 @@ void node_look(struct alarm *a)
     driver_turn(n);
     join_turn(n);
     health_turn(n);
+    availability_tick(n);
+    group_log_tick(n);
     if (n->taking_part && node_every(n, &n->beat_at, BEAT_EVERY)) {
         if (n->now - log_last_completion(n->log) > BEAT_EVERY)
             (void)log_append(n->log, &(struct log_record){.type = LOG_BEAT});

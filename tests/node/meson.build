@@ -69,3 +69,6 @@ test('node_pops', executable('pop_explorer', 'pop_explorer.c', 'cluster.c', plan
 
 test('node_track', executable('test_track', 'test_track.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+
+test('node_outage', executable('test_outage', 'test_outage.c', 'cluster.c', planted, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)

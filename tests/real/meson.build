@@ -44,6 +44,7 @@ if is_variable('synod')
     'jobs_deaths': [],
     'jobs_hostile': [],
     'memory': [],
+    'outages': ['--clock', clock],
     'partitions': [],
     'queues': [],
     'scripts': [],

@@ -12,6 +12,7 @@
 #include "base/mutant.h"
 #include "base/prng.h"
 #include "node/core/clock.h"
+#include "node/core/group_log.h"
 #include "node/core/parts.h"
 #include "redis/database.h"
 #include "ring/ring.h"
@@ -145,6 +146,8 @@ struct node {
     struct tracking *tracking;
     struct access access;
     struct health health;
+    struct availability availability;
+    struct group_log group_log;
     struct node_stats stats;
     uint64_t ops_per_s, ops_at, ops_before; /* commands in the last second */
     struct usage usage;

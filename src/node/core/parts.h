@@ -22,6 +22,14 @@ struct health { /* of the log device, and of the links to others (health.c) */
     uint64_t hears;            /* other nodes */
 };
 
+struct availability { /* fleet/availability.c; times are node times in ns */
+    bool changed; /* a peer's statements or its reachability, since the last scan of the groups */
+    uint64_t leader_epoch, scanned_at; /* at that scan */
+    uint64_t scan_at;                  /* the next scan, if nothing changes; UINT64_MAX: none */
+    uint64_t ticked_at;                /* the last tick while the node took part; 0: none */
+    uint64_t remind_at; /* of the next lines about peers that never answered; UINT64_MAX: none */
+};
+
 struct door { /* of the peer port (door.c) */
     struct list visitors;
     uint32_t count;

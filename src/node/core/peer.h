@@ -8,6 +8,13 @@
 #include "node/wire/proof.h"
 #include "node/wire/wire.h"
 
+struct peer_watch {                       /* fleet/availability.c */
+    uint64_t leads[NODE_GROUPS_MAX / 64]; /* a bit for each group that the peer reports to serve */
+    bool reachable;                       /* as last logged */
+    uint64_t lost_at; /* the time of its last message before it became unreachable; else 0 */
+    int error; /* why the last outgoing connection ended: an errno; -1: closed; 0: timed out */
+};
+
 struct peer {
     struct node *node;
     uint16_t id;
@@ -37,6 +44,7 @@ struct peer {
     int64_t clock_ms;          /* offset of its clock (clock.h) */
     struct wire_report report; /* as it last said, at report_at */
     uint64_t report_at;
+    struct peer_watch watch;
     struct list forwarded; /* requests sent on `out`, in order */
     size_t allowed;        /* bytes of large replies that are under way to here (room.c) */
     struct buf commands;   /* rows for `out` */

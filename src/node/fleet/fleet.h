@@ -19,6 +19,17 @@ struct fleet_hooks {
     void (*report)(struct node *n, struct wire_report *r); /* what the node says of itself */
 };
 
+/* ---- availability.c ---- */
+/* Records a row of the peer's STATE frame. The group need not be known here yet. */
+void availability_note(struct peer *p, uint32_t group, bool leads);
+void availability_forget(struct peer *p); /* forgets all of the peer's rows */
+/* Returns the reachable node that serves the group now, or 0. */
+uint16_t availability_serving_node(const struct group *g);
+/* Returns the leader to report to operators, or 0 if the group is unavailable. For up to a second
+ * between two leaders this is still the previous one, provided that it is reachable. */
+uint16_t availability_leader(const struct group *g);
+void availability_tick(struct node *n); /* logs what changed */
+
 /* ---- door.c ---- */
 #define TEXT_SECRET "the two nodes do not have the same secret: give all the same --secret-file"
 void door_prove(struct node *n, struct io_conn *c, struct proof *p, bool dials); /* it begins */
@@ -54,6 +65,10 @@ void join_free(struct node *n);
 void join_on_request(struct node *n, struct io_conn *c, struct bytes payload);
 void join_conn_lost(struct node *n, struct io_conn *c);
 void join_free_askers(struct node *n);
+
+/* ---- map_log.c ---- */
+/* Logs how a group's row of the cluster map differs from the previous one. */
+void map_log_group(struct node *n, const struct ring_group *old, const struct ring_group *row);
 
 /* ---- merge.c ---- */
 bool merge_report(struct group *g);    /* any replica: tells the keeper of one that is done */

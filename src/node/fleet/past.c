@@ -98,10 +98,10 @@ static bool is_spared(struct node *n, uint16_t id)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        uint16_t leader = group_leader_node(g);
+        uint16_t leader = availability_serving_node(g);
         if (g->row.state != RING_GROUP_SERVING || paxos_config_member(&g->row.config, id) < 0)
             continue;
-        if (!leader || leader == id || !ring_node_heard(n, leader)) return false;
+        if (!leader || leader == id) return false;
     }
     return n->taking_part && n->ring.epoch;
 }

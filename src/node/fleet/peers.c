@@ -226,7 +226,9 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     clock_heard(p, p->report.wall_ms);
     if (p->report.echo > p->said_at && p->report.echo <= n->now) p->said_at = p->report.echo;
     ring_heard(p, p->report.epoch);
+    if (p->report.full) availability_forget(p);
     while (reader_left(&r) && wire_get_state(&r, &s)) {
+        availability_note(p, s.group, s.leads);
         if (s.group >= n->group_count) continue;
         struct group *g = n->group[s.group];
         if (s.leads) driver_heard(n, p->id, &s);
@@ -445,6 +447,7 @@ static void in_lost(struct peer *p)
 {
     request_conn_lost(p->node, p->in);
     p->node->fleet->peer_lost(p);
+    availability_forget(p);
     buf_clear(&p->replies);
     buf_clear(&p->in_frames);
     bulk_reset(&p->in_bulk);
@@ -528,6 +531,7 @@ static void out_down(struct peer *p)
 {
     struct node *n = p->node;
     p->out = NULL;
+    p->watch.error = 0;
     p->out_ready = p->out_waits = false;
     buf_clear(&p->commands);
     buf_clear(&p->out_frames);
@@ -572,9 +576,9 @@ static void out_closed(void *ctx, struct io_conn *c, int error)
 {
     struct peer *p = ctx;
     (void)c;
-    (void)error;
     node_begin(p->node);
     out_down(p);
+    p->watch.error = error ? -error : -1;
 }
 
 static void out_drained(void *ctx, struct io_conn *c)

@@ -274,7 +274,7 @@ void replica_born(void *ctx, struct shard *s, const struct shard_record *newborn
 void replica_drop(struct group *g)
 {
     if (g->dying) return;
-    node_log(g->node, LOG_LEVEL_INFO, "group %u: replica %u leaves this node", g->id, g->replica);
+    group_log(g->node, g->id, GROUP_EVENT_DROPPED, "replica %u leaves this node", g->replica);
     transfer_end(g);
     group_stop(g);
     pins_drop(g);

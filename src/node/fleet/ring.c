@@ -26,6 +26,7 @@ static void take_group(struct node *n, const struct ring_group *row)
     if (row->epoch <= g->row.epoch && !MUTANT(MUTANT_OLDER_ROW)) return;
     bool moved = row->slot_lo != g->row.slot_lo || row->slot_hi != g->row.slot_hi ||
                  row->state != g->row.state;
+    map_log_group(n, &g->row, row);
     g->row = *row;
     if (!g->px && !g->shard && !g->dying) { /* else the replica itself says */
         g->slot_lo = row->slot_lo;

@@ -77,10 +77,7 @@ static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each 
 static void count_lost(void *ctx, struct group *g, int lo, int hi)
 {
     uint32_t *lost = ctx;
-    struct node *n = g->node;
-    uint16_t leader = group_leader_node(g);
-    bool self = leader == n->identity.node;
-    if (leader && (self ? g->leading : ring_node_heard(n, leader))) return;
+    if (availability_leader(g)) return;
     lost[0]++;
     lost[1] += (uint32_t)(hi - lo + 1);
 }

@@ -96,6 +96,8 @@ static void close_clients(struct node *n)
 void node_resign(struct node *n)
 {
     node_begin(n);
+    node_log(n, LOG_LEVEL_INFO,
+             "shutting down: handing leaderships and clients over to other nodes");
     n->leave.since = n->now;
     n->stopping = true;
     n->state_at = 0;
@@ -121,5 +123,7 @@ bool node_stop(struct node *n)
         v->asked != n->stats.forwarded_in)
         v->busy_at = n->now;
     v->asked = n->stats.forwarded_in;
-    return n->now > v->busy_at + QUIET_FOR || n->now > v->since + FINISH_WITHIN;
+    bool done = n->now > v->busy_at + QUIET_FOR || n->now > v->since + FINISH_WITHIN;
+    if (done) group_log_flush(n);
+    return done;
 }

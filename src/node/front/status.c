@@ -92,7 +92,7 @@ static const char *role_name(struct group *g, const struct paxos_member *m)
     if (!node_is_up(g->node, m->node)) return "down";
     if (m->role == PAXOS_LEARNER) return "learner";
     if (m->role == PAXOS_WITNESS) return "witness";
-    return group_leader_node(g) == m->node ? "leader" : "follower";
+    return availability_leader(g) == m->node ? "leader" : "follower";
 }
 
 /* A group that this node has no replica of: as the map has it. */
@@ -173,7 +173,7 @@ static json_t *group_json(struct group *g)
         json_array_append_new(target, json_integer(g->row.target[i]));
     json_t *j = json_pack(
         "{s:i, s:[[i,i]], s:i, s:s, s:I, s:I, s:I, s:o}", "id", (int)g->id, "slots", g->slot_lo,
-        g->slot_hi - 1, "leader", (int)group_leader_node(g), "ballot", ballot, "chosen",
+        g->slot_hi - 1, "leader", (int)availability_leader(g), "ballot", ballot, "chosen",
         (json_int_t)chosen, "keys",
         (json_int_t)(g->shard ? (uint64_t)g->shard->keys : driver_keys(g->node, g->id)),
         "ops_per_s", (json_int_t)(g->leading ? g->load_rate : driver_load(g->node, g->id)),
@@ -207,14 +207,12 @@ static const char *cluster_state(struct node *n)
     const char *state = "ok";
     if (n->identity.past) return "refused"; /* past.c */
     if (!n->taking_part) return "joining";
+    if (cluster_leaderless(n)) return "failing";
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (!group_is(g)) continue;
         for (int m = 0; m < g->config.count; m++)
             if (!member_is_well(n->group[i], &g->config.member[m])) state = "degraded";
-        uint16_t leader = group_leader_node(g);
-        if (!leader || !node_is_up(n, leader) || (leader == n->identity.node && !g->leading))
-            return "failing";
     }
     return state;
 }

@@ -20,6 +20,8 @@ static void plans_drop(struct group *g)
 void group_era_end(struct group *g)
 {
     if (!g->leading) return;
+    group_log(g->node, g->id, GROUP_EVENT_STEPPED_DOWN, "this node stepped down as leader%s",
+              group_has_majority(g) ? "" : " because a majority of the voters is unreachable");
     struct past_era *p = mem_zalloc(sizeof *p);
     p->era = g->era;
     p->ballot = g->era_ballot;
@@ -38,6 +40,8 @@ void group_era_end(struct group *g)
     g->successor = 0;
     g->era++;
     g->node->eras_ended++;
+    g->node->state_at = 0; /* peers learn at once that this node no longer serves the group */
+    g->node->availability.changed = true;
     watch_clear(&g->watch);
     seat_wake_all(g);
     txn_era_end(g);
@@ -67,7 +71,11 @@ void group_era_begin(struct group *g)
     g->node->stats.elections++;
     shard_lead(g->shard, paxos_next_position(g->px));
     g->node->state_at = 0; /* nodes without a replica learn from states who leads */
-    trace_line("group %u: serving from position %llu", g->id, (unsigned long long)g->shard->next);
+    g->node->availability.changed = true;
+    group_log(g->node, g->id, GROUP_EVENT_ELECTED,
+              "this node won the election at ballot %llu.%u and serves from position %llu",
+              (unsigned long long)paxos_ballot_round(g->era_ballot),
+              paxos_ballot_replica(g->era_ballot), (unsigned long long)g->shard->next);
     group_signal(g, CAUSE_ANY);
 }
 

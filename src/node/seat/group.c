@@ -288,6 +288,10 @@ static void fx_role(struct group *g)
     enum paxos_role role = paxos_role(g->px);
     group_campaigns(g, role == PAXOS_PRECANDIDATE || role == PAXOS_CANDIDATE);
     g->node->leader_epoch++;
+    if (role == PAXOS_CANDIDATE)
+        group_log(g->node, g->id, GROUP_EVENT_CAMPAIGN,
+                  "this node started an election at ballot %llu.%u",
+                  (unsigned long long)paxos_ballot_round(paxos_promised(g->px)), g->replica);
     if (g->leading && paxos_role(g->px) != PAXOS_LEADER) group_era_end(g);
     uint16_t leader = group_node_of(g, paxos_leader(g->px));
     if (leader) g->leader_hint = leader;
@@ -498,8 +502,12 @@ void group_turn(struct group *g)
     if (g->leading && g->config_wanted.size) reconfigure(g);
     if (g->leading && g->successor && !g->shard->batch.size) {
         uint16_t to = g->successor;
+        bool was_transferring = paxos_transferring(g->px);
         g->successor = 0;
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = to});
+        if (!was_transferring && paxos_transferring(g->px))
+            group_log(g->node, g->id, GROUP_EVENT_HANDOVER,
+                      "handing the leadership over to node %u", group_node_of(g, to));
     }
 }
 

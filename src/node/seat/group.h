@@ -94,6 +94,12 @@ struct reshape_wait {
     uint64_t since, asked_at; /* ns: the first and the latest call */
 };
 
+struct group_availability { /* as of the last scan of fleet/availability.c */
+    uint16_t leader;        /* the last node that served the group; 0: none yet */
+    bool unavailable;       /* the outage was logged */
+    uint64_t lost_at;       /* node time in ns since which no node serves the group; 0: one does */
+};
+
 struct group {
     struct node *node;
     uint32_t id;
@@ -171,8 +177,9 @@ struct group {
     uint64_t sealed_since;
 
     uint16_t leader_hint; /* node that leads, as last known; 0: unknown */
-    struct list waiting;  /* requests in their order, each with its cause */
-    int64_t time_ms;      /* of the group, at time_at (group_time_ms) */
+    struct group_availability availability;
+    struct list waiting; /* requests in their order, each with its cause */
+    int64_t time_ms;     /* of the group, at time_at (group_time_ms) */
     uint64_t time_at;
     int64_t expire_at_ms;
     struct space_fetch expire_fetch;

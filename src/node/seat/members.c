@@ -117,6 +117,15 @@ bool group_member_lives(const struct group *g, uint16_t node)
     return node == g->node->identity.node || ring_node_heard(g->node, node);
 }
 
+bool group_has_majority(const struct group *g)
+{
+    int margin = 0;
+    for (int i = 0; i < g->config.count; i++)
+        if (g->config.member[i].role != PAXOS_LEARNER)
+            margin += group_member_lives(g, g->config.member[i].node) ? 1 : -1;
+    return margin > 0;
+}
+
 uint16_t group_master(const struct group *g)
 {
     uint16_t leader = group_leader_node(g);

@@ -136,6 +136,7 @@ void group_give_away(
 uint16_t group_home(const struct group *g); /* the node that is to lead; 0: no matter */
 void group_peer_lags(struct group *g, struct group_peer *gp); /* leader: it needs a snapshot */
 bool group_member_lives(const struct group *g, uint16_t node);
+bool group_has_majority(const struct group *g); /* of its voters is reachable from this node */
 /* Do the cluster's clients take this node for the master of that group's slots? */
 bool group_is_mine(const struct group *g);
 /* 0: not known. */

@@ -1,0 +1,66 @@
+#include "node/core/core.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define WINDOW (1000 * MS)
+
+static const struct {
+    enum log_level level;
+    const char *summary; /* follows "N more " */
+} kinds[GROUP_EVENTS] = {
+    [GROUP_EVENT_CAMPAIGN] = {LOG_LEVEL_INFO, "elections were started by this node"},
+    [GROUP_EVENT_ELECTED] = {LOG_LEVEL_INFO, "elections were won by this node"},
+    [GROUP_EVENT_HANDOVER] = {LOG_LEVEL_INFO, "hand-overs were started by this node"},
+    [GROUP_EVENT_STEPPED_DOWN] = {LOG_LEVEL_INFO, "groups are no longer led by this node"},
+    [GROUP_EVENT_NEW_LEADER] = {LOG_LEVEL_INFO, "groups have a new leader"},
+    [GROUP_EVENT_UNAVAILABLE] = {LOG_LEVEL_ERROR, "groups became unavailable"},
+    [GROUP_EVENT_AVAILABLE] = {LOG_LEVEL_INFO, "groups are available again"},
+    [GROUP_EVENT_MOVE] = {LOG_LEVEL_INFO, "steps of replica moves happened"},
+    [GROUP_EVENT_RESIZE] = {LOG_LEVEL_INFO, "steps of splits and merges happened"},
+    [GROUP_EVENT_DROPPED] = {LOG_LEVEL_INFO, "replicas left this node"},
+};
+
+bool group_log(struct node *n, uint32_t group, enum group_event event, const char *format, ...)
+{
+    struct group_log *log = &n->group_log;
+    char text[400];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    if (!log->window_end) {
+        log->window_end = n->now + WINDOW;
+        node_look_at(n, log->window_end);
+    }
+    bool listed = ++log->events[event] <= GROUP_LOG_LINES_MAX;
+    node_log(n, listed ? kinds[event].level : LOG_LEVEL_DEBUG, "group %u: %s", group, text);
+    return listed;
+}
+
+static void summarize(struct node *n, enum group_event event)
+{
+    const struct group_log *log = &n->group_log;
+    struct buf text = {0};
+    buf_printf(&text, "%u more %s in the last second", log->events[event] - GROUP_LOG_LINES_MAX,
+               kinds[event].summary);
+    for (uint16_t id = 1; event == GROUP_EVENT_NEW_LEADER && id <= NODE_NODES_MAX; id++)
+        if (log->led_by[id]) buf_printf(&text, "; node %u leads %u", id, log->led_by[id]);
+    node_log(n, kinds[event].level, "%.*s (--log-level debug lists each)", (int)text.size,
+             (const char *)text.data);
+    buf_deinit(&text);
+}
+
+void group_log_tick(struct node *n)
+{
+    struct group_log *log = &n->group_log;
+    if (!log->window_end || !node_due(n, log->window_end)) return;
+    group_log_flush(n);
+}
+
+void group_log_flush(struct node *n)
+{
+    for (enum group_event event = 0; event < GROUP_EVENTS; event++)
+        if (n->group_log.events[event] > GROUP_LOG_LINES_MAX) summarize(n, event);
+    n->group_log = (struct group_log){0};
+}

@@ -1,0 +1,246 @@
+/* Which nodes are reachable and which groups are served, as this node sees it. Status, CLUSTER
+ * INFO, the metrics, readiness and the log all use this one view.
+ *
+ * A group has a leader if a reachable node states in its STATE frames that it serves the group.
+ * Every node receives the same statements, with or without a replica of the group, so nodes that
+ * reach the same nodes agree. A leader that loses its quorum steps down (paxos/read.c) and retracts
+ * its statement. Routing does not use this view: it keeps the last known leader as its best guess
+ * (group_leader_node). */
+#include "node/fleet/fleet.h"
+
+#include <stdio.h>
+
+#define HANDOVER_GRACE (1000 * MS) /* a shorter gap between two leaders is not an outage */
+#define ELECTION_LONG  (5000 * MS) /* a group with a majority should have a leader by then */
+#define CONNECT_WAIT   (2000 * MS) /* before a peer that never answered is logged */
+#define STALL          (2000 * MS) /* a node that takes part ticks at least once a second */
+#define REMIND_EVERY   (30000 * MS)
+
+static unsigned long long ms_since(const struct node *n, uint64_t at)
+{
+    return (n->now - at) / MS;
+}
+
+/* ---- statements of peers ---- */
+
+void availability_note(struct peer *p, uint32_t group, bool leads)
+{
+    if (group >= NODE_GROUPS_MAX) return;
+    uint64_t *word = &p->watch.leads[group / 64], bit = 1ull << group % 64;
+    if (((*word & bit) != 0) == leads) return;
+    if (!leads && MUTANT(MUTANT_LEADER_NEVER_RETRACTS)) return;
+    *word ^= bit;
+    p->node->availability.changed = true;
+}
+
+void availability_forget(struct peer *p)
+{
+    memset(p->watch.leads, 0, sizeof p->watch.leads);
+    p->node->availability.changed = true;
+}
+
+static bool serves(const struct group *g, uint16_t node)
+{
+    if (node == g->node->identity.node) return group_serves(g);
+    const struct peer *p = g->node->peers[node];
+    return p && (p->watch.leads[g->id / 64] >> g->id % 64 & 1) && ring_node_heard(g->node, node);
+}
+
+uint16_t availability_serving_node(const struct group *g)
+{
+    /* While an old leader's retraction is still on its way, Paxos here may know the newer one. */
+    uint16_t likely = group_leader_node(g);
+    if (likely && serves(g, likely)) return likely;
+    for (uint16_t node = 1; node <= g->node->node_max; node++)
+        if (serves(g, node)) return node;
+    return 0;
+}
+
+uint16_t availability_leader(const struct group *g)
+{
+    const struct group_availability *a = &g->availability;
+    uint16_t leader = availability_serving_node(g);
+    if (leader || !a->leader || !ring_node_heard(g->node, a->leader)) return leader;
+    return !a->lost_at || g->node->now < a->lost_at + HANDOVER_GRACE ? a->leader : 0;
+}
+
+/* Returns true if slots are routed to the group, so that its outage affects clients. */
+static bool has_slots(const struct group *g)
+{
+    return g->slot_lo < g->slot_hi && g->node->slot_group[g->slot_lo] == g->id;
+}
+
+/* ---- groups ---- */
+
+static void log_new_leader(struct group *g, uint16_t leader)
+{
+    struct node *n = g->node;
+    const struct group_availability *a = &g->availability;
+    char gap[64] = "";
+    if (a->lost_at)
+        snprintf(gap, sizeof gap, " after %llu ms without a leader", ms_since(n, a->lost_at));
+    if (a->unavailable) {
+        group_log(n, g->id, GROUP_EVENT_AVAILABLE, "available again%s; the leader is node %u", gap,
+                  leader);
+        return;
+    }
+    if (leader == a->leader) return;
+    bool listed =
+        a->leader
+            ? group_log(n, g->id, GROUP_EVENT_NEW_LEADER,
+                        "the leader changed from node %u to node %u%s", a->leader, leader, gap)
+            : group_log(n, g->id, GROUP_EVENT_NEW_LEADER, "the leader is node %u", leader);
+    n->group_log.led_by[leader] += !listed;
+}
+
+/* Logs the outage of a group without a leader: early if too few voters are reachable to elect one,
+ * otherwise only when the election takes unusually long. Returns when to check again. */
+static uint64_t check_outage(struct group *g)
+{
+    struct node *n = g->node;
+    struct group_availability *a = &g->availability;
+    char missing[4 * PAXOS_MEMBERS_MAX + 1] = "";
+    uint32_t voters = 0, reachable = 0;
+    if (a->unavailable) return UINT64_MAX;
+    if (n->now < a->lost_at + HANDOVER_GRACE) return a->lost_at + HANDOVER_GRACE;
+    for (int i = 0; i < g->config.count; i++) {
+        const struct paxos_member *m = &g->config.member[i];
+        size_t at = strlen(missing);
+        if (m->role == PAXOS_LEARNER) continue;
+        voters++;
+        if (ring_node_heard(n, m->node))
+            reachable++;
+        else
+            snprintf(missing + at, sizeof missing - at, at ? ",%u" : "%u", m->node);
+    }
+    bool majority = group_has_majority(g);
+    if (majority && n->now < a->lost_at + ELECTION_LONG) return a->lost_at + ELECTION_LONG;
+    a->unavailable = true;
+    group_log(n, g->id, GROUP_EVENT_UNAVAILABLE,
+              "unavailable, %s: %u of %u voters are reachable (unreachable nodes: %s); slots %u-%u "
+              "have had no leader for %llu ms%s",
+              majority ? "no leader is elected" : "no majority", reachable, voters,
+              *missing ? missing : "none", g->slot_lo, g->slot_hi - 1, ms_since(n, a->lost_at),
+              g->id ? "" : "; the cluster map cannot change, so no node can join or be replaced");
+    return UINT64_MAX;
+}
+
+/* Returns since when a group that was just found without a leader has had none. If its leader is
+ * unreachable, that is the leader's last message. A silence beyond the election timeout was not
+ * noticed in time, so it is this node's own stall and does not count. */
+static uint64_t outage_start(const struct group *g)
+{
+    const struct node *n = g->node;
+    const struct peer *last = n->peers[g->availability.leader];
+    uint64_t timeout = n->config.election_ms * MS;
+    if (!last || !last->watch.lost_at) return n->now;
+    return n->now - last->watch.lost_at > timeout ? n->now - timeout : last->watch.lost_at;
+}
+
+/* Returns when the group must be scanned again even if nothing changes. */
+static uint64_t scan_group(struct group *g)
+{
+    struct group_availability *a = &g->availability;
+    if (!has_slots(g)) {
+        *a = (struct group_availability){0};
+        return UINT64_MAX;
+    }
+    uint16_t leader = availability_serving_node(g);
+    if (leader) {
+        log_new_leader(g, leader);
+        *a = (struct group_availability){.leader = leader};
+        return UINT64_MAX;
+    }
+    if (!a->lost_at) a->lost_at = outage_start(g);
+    return check_outage(g);
+}
+
+/* ---- peers ---- */
+
+static const char *why_unreachable(const struct peer *p)
+{
+    if (p->out_ready) return "it sends no heartbeats";
+    if (p->watch.error > 0) return strerror(p->watch.error);
+    return p->watch.error ? "the connection was closed" : "it does not answer";
+}
+
+static void log_peer_lost(struct peer *p)
+{
+    struct node *n = p->node;
+    uint32_t led = 0;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        led += n->group[i]->availability.leader == p->id && !n->group[i]->availability.unavailable;
+    node_log(n, p->report.stops ? LOG_LEVEL_INFO : LOG_LEVEL_WARN,
+             "node %u at %s is unreachable: %s; its last message came %llu ms ago, and it led %u "
+             "groups",
+             p->id, p->address, p->report.stops ? "it was shut down" : why_unreachable(p),
+             ms_since(n, p->watch.lost_at), led);
+}
+
+static void watch_peer(struct peer *p)
+{
+    struct node *n = p->node;
+    struct peer_watch *w = &p->watch;
+    bool reachable = ring_node_heard(n, p->id);
+    if (reachable == w->reachable) return;
+    w->reachable = reachable;
+    n->availability.changed = true;
+    if (!reachable) {
+        w->lost_at = p->heard_at;
+        log_peer_lost(p);
+        return;
+    }
+    if (w->lost_at)
+        node_log(n, LOG_LEVEL_INFO, "node %u at %s is reachable again after %llu ms", p->id,
+                 p->address, ms_since(n, w->lost_at));
+    else
+        node_log(n, LOG_LEVEL_INFO, "node %u at %s is reachable", p->id, p->address);
+    w->lost_at = 0;
+}
+
+/* Logs the peers that have not answered since this node started: once, or repeatedly while they
+ * keep a new cluster from starting. */
+static void log_awaited_peers(struct node *n)
+{
+    bool founding = n->identity.node_count && !n->ring.epoch;
+    struct availability *a = &n->availability;
+    if (a->remind_at == UINT64_MAX || !node_due(n, n->started_at + CONNECT_WAIT) ||
+        !node_due(n, a->remind_at))
+        return;
+    a->remind_at = founding ? n->now + REMIND_EVERY : UINT64_MAX;
+    for (uint16_t i = 1; i <= n->node_max; i++) {
+        const struct peer *p = n->peers[i];
+        if (!p || p->out_ready || p->watch.lost_at || ring_heir(n, i)) continue;
+        node_log(n, LOG_LEVEL_WARN, "waiting for node %u at %s: %s%s", i, p->address,
+                 why_unreachable(p),
+                 founding ? "; a new cluster needs every node of --found once" : "");
+    }
+}
+
+void availability_tick(struct node *n)
+{
+    struct availability *a = &n->availability;
+    log_awaited_peers(n);
+    if (!n->taking_part) return;
+    if (a->ticked_at && n->now - a->ticked_at > STALL)
+        node_log(n, LOG_LEVEL_WARN,
+                 "the event loop did not run for up to %llu ms (the process was paused or "
+                 "blocked), so peers may appear unreachable for a moment",
+                 ms_since(n, a->ticked_at));
+    a->ticked_at = n->now;
+    for (uint16_t i = 1; i <= n->node_max; i++)
+        if (n->peers[i]) watch_peer(n->peers[i]);
+    bool changed = a->changed || a->leader_epoch != n->leader_epoch;
+    uint64_t pause = TICK * (n->group_count / 1024); /* a scan of many groups takes time */
+    uint64_t at = changed ? a->scanned_at + pause : a->scan_at;
+    if (at == UINT64_MAX || !node_due(n, at)) return;
+    a->changed = false;
+    a->leader_epoch = n->leader_epoch;
+    a->scanned_at = n->now;
+    a->scan_at = UINT64_MAX;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        uint64_t again = scan_group(n->group[i]);
+        if (again < a->scan_at) a->scan_at = again;
+    }
+    if (a->scan_at != UINT64_MAX) node_look_at(n, a->scan_at);
+}

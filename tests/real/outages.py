@@ -1,0 +1,280 @@
+#!/usr/bin/env python3
+"""Status, metrics, readiness and logs during real outages. With --long: more kinds of outage, and a real Prometheus that evaluates
+deploy/alerts.yml while each rule's fault is provoked.  outages.py SYNOD [--clock LIBRARY] [--long]"""
+import datetime
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import struct
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+
+sys.dont_write_bytecode = True  # the source tree stays as it is
+from harness import Skip, die_with_parent, expect, free_ports, main, options_parse, run, scenario, until
+from network import Network, move_into_a_namespace
+from programs import tool
+
+ALERTS = pathlib.Path(__file__).parent / "../../deploy/alerts.yml"
+ONE = ("epoll",)  # nothing here depends on the I/O backend
+OUTAGE_ALERTS = {"SynodNodeSilent", "SynodGroupWithoutLeader", "SynodClusterAbsent"}
+
+
+def long_scenario(fn):
+    return scenario(backends=ONE)(fn) if "--long" in sys.argv else fn
+
+
+def http(address, path):
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/{path}", timeout=5) as answer:
+            return answer.status, answer.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, ""
+
+
+def http_address(n):
+    return f"{n.host}:{n.port + 1000}"
+
+
+def with_http(c):
+    for n in c.nodes:
+        n.extra += ["--http", http_address(n)]
+    return c
+
+
+class Prometheus:
+    """Scrapes the nodes every second and evaluates the shipped expressions. Only their waiting times and ranges are shortened."""
+
+    def __init__(self, env, nodes):
+        tool("prometheus")
+        self.address = f"127.0.0.1:{free_ports(1)}"
+        rules, config = pathlib.Path(env.dir, "alerts.yml"), pathlib.Path(env.dir, "prometheus.yml")
+        rules.write_text(re.sub(r"\[\d+[mhd]\]", "[20s]", re.sub(r"for: [1-9]\w+", "for: 3s", ALERTS.read_text())))
+        config.write_text(json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(rules)],
+                                      "scrape_configs": [{"job_name": "synod", "static_configs": [{"targets": [http_address(n) for n in nodes]}]}]}))
+        process = subprocess.Popen(["prometheus", f"--config.file={config}", f"--storage.tsdb.path={env.dir}/tsdb", f"--web.listen-address={self.address}"],
+                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
+        env.cleanup(lambda: (process.kill(), process.wait()))
+        until(60, "Prometheus has scraped every node", lambda: len(self.ask("query?query=count_over_time(redis_up[1m])%3E1")["result"]) == len(nodes), 0.5)
+
+    def ask(self, path):
+        return json.loads(http(self.address, f"api/v1/{path}")[1])["data"]
+
+    def firing(self):
+        return {a["labels"]["alertname"] for a in self.ask("alerts")["alerts"] if a["state"] == "firing"}
+
+    def expect_outage_alerts(self, *names):
+        until(60, f"the outage alerts are exactly {names}", lambda: self.firing() & OUTAGE_ALERTS == set(names), 0.5)
+
+    def expect_fires(self, name, provoke, keep_up=lambda: None):
+        until(60, f"{name} is quiet before its fault", lambda: name not in self.firing(), 0.5)
+        provoke()
+        until(60, f"{name} fires", lambda: (keep_up(), name in self.firing())[1], 0.5)
+
+
+# ---- lost majorities ----
+
+def expect_reports(env, n, lost, total=16):
+    """Every interface of the node reports that exactly the groups in `lost` are unavailable."""
+    words = [env.synod, "status", "--at", f"{n.host}:{n.port}"]
+    text, as_json = run(words), run([*words, "--json"])
+    status = json.loads(as_json.stdout)
+    expect({g["id"] for g in status["groups"] if not g["leader"]} == lost, as_json.stdout)
+    expect((status["cluster"]["state"] == "failing") == bool(lost), status["cluster"])
+    expect(f"{total - len(lost)} of {total} groups have a leader" in text.stdout, text.stdout)
+    expect(text.returncode == as_json.returncode == (1 if lost else 0), "exit statuses", text.returncode, as_json.returncode)
+    info = n.do("CLUSTER", "INFO").decode()
+    expect(f"cluster_state:{'fail' if lost else 'ok'}" in info and f"cluster_groups_without_leader:{len(lost)}\r" in info, info)
+    expect(f"\nsynod_groups_without_leader {len(lost)}\n" in http(http_address(n), "metrics")[1], "the metric differs")
+    expect(http(http_address(n), "readyz")[0] == (200 if len(lost) < total else 503), "readiness")
+    return True
+
+
+def lose_two_of_five(env, c, group, fail, repair):
+    """Two nodes of the group fail, one after the other. All groups with replicas on both lose their majority."""
+    with_http(c).up(seconds=60)
+    until(60, "the cluster map is written", lambda: all(n.status()["cluster"]["epoch"] for n in c.nodes))
+    run([env.synod, "set", "moves-max", "0", "--at", f"{c.any().host}:{c.any().port}"], check=True)
+    until(60, "no replica moves", lambda: all(s["cluster"]["moves_max"] == 0 and not any("target" in g for g in s["groups"]) for s in (n.status() for n in c.nodes)))
+    first, second = (c.by_id(r["node"]) for r in c.any().status()["groups"][group]["replicas"][:2])
+    survivors = c.others(first, second)
+    lost = {g["id"] for g in c.any().status()["groups"] if {first.id, second.id} <= {r["node"] for r in g["replicas"]}}
+    prometheus = Prometheus(env, c.nodes) if env.long else None
+
+    def expect_everywhere(groups, *alerts):
+        for n in survivors:
+            until(30, f"node {n.number} reports groups {groups} as unavailable", lambda n=n: expect_reports(env, n, groups), 0.2)
+        if prometheus:
+            prometheus.expect_outage_alerts(*alerts)
+
+    expect_everywhere(set())
+    fail(first)
+    expect_everywhere(set(), "SynodNodeSilent")
+    fail(second)
+    expect_everywhere(lost, "SynodNodeSilent", "SynodGroupWithoutLeader")
+    for n in survivors:
+        until(30, "the log reports the loss", lambda n=n: all(f"ERROR group {g}: unavailable, no majority" in n.said() for g in lost))
+    repair(first), repair(second)
+    expect_everywhere(set())
+    for n in survivors:
+        until(30, "the log reports the recovery", lambda n=n: all(f"INFO  group {g}: available again" in n.said() for g in lost))
+
+
+def five(env):
+    return env.cluster(nodes=5, replicas=3, log_mib=8)
+
+
+def terminate(n):
+    n.signal(signal.SIGTERM)
+    expect(n.ended() == 0, n.said()[-300:])
+
+
+@scenario(limit=120, backends=ONE)
+def survivors_report_the_groups_that_two_stopped_nodes_took_down(env):
+    lose_two_of_five(env, five(env), 3, terminate, lambda n: n.start())
+
+
+@long_scenario
+def survivors_report_two_killed_nodes_and_the_loss_of_group_0(env):
+    lose_two_of_five(env, five(env), 0, lambda n: n.kill(), lambda n: n.start())
+
+
+@long_scenario
+def survivors_report_two_paused_nodes(env):
+    lose_two_of_five(env, five(env), 1, lambda n: n.pause(), lambda n: n.resume())
+
+
+@long_scenario
+def survivors_report_two_partitioned_nodes_that_prometheus_still_scrapes(env):
+    net = Network(env, 5)
+    c = env.cluster(addresses=[(net.address(i), 7001) for i in range(1, 6)], replicas=3, log_mib=8)
+    for n in c.nodes:
+        n.prefix = net.prefix(n.number)
+
+    def isolate(n):
+        net.cut([pair for other in c.others(n) for pair in ((n.number, other.number), (other.number, n.number))])
+        until(30, "the isolated node reports that it serves nothing", lambda: expect_reports(env, n, set(range(16))), 0.2)
+    lose_two_of_five(env, c, 2, isolate, lambda _: net.heal())
+
+
+@long_scenario
+def an_alert_fires_despite_a_node_that_waits_to_join_and_when_no_member_is_left(env):
+    c = env.cluster(spares=1, log_mib=8)
+    newcomer = c.newcomer(via=c.nodes[2])
+    members = with_http(c).others(newcomer)
+    for n in members:
+        n.start()
+    c.wait_ready(members)
+    members[1].kill(), members[2].kill()
+    newcomer.start()
+    prometheus = Prometheus(env, [members[0], newcomer])
+    prometheus.expect_outage_alerts("SynodNodeSilent", "SynodGroupWithoutLeader")
+    expect(run([env.synod, "status", "--at", f"{newcomer.host}:{newcomer.port}"]).returncode == 1)
+    members[0].kill()
+    prometheus.expect_outage_alerts("SynodClusterAbsent")
+
+
+# ---- the other alerts ----
+
+def restart(n, *words):
+    n.kill()
+    n.start(*words)
+    n.cluster.wait_ready([n], seconds=60)
+
+
+@long_scenario
+def the_alerts_about_disks_fire(env):
+    small = f"{env.dir}/small"
+    os.mkdir(small)
+    if run(["mount", "-t", "tmpfs", "-o", "size=200m", "synod-test", small]).returncode != 0:
+        raise Skip("a small file system cannot be mounted here")
+    env.cleanup(lambda: run(["umount", "-l", small]))
+    n = with_http(env.cluster(nodes=1, directory=f"{small}/c", log_mib=8)).up().nodes[0]
+    prometheus = Prometheus(env, [n])
+
+    def take(size):
+        run(["fallocate", "--length", str(size), f"{small}/ballast{len(os.listdir(small))}"], check=True)
+
+    def write():
+        n.do("SET", "a", os.urandom(1 << 20))
+    prometheus.expect_fires("SynodDiskFillsUp", lambda: take(20 << 20))
+    prometheus.expect_fires("SynodDiskSlow", lambda: restart(n, "--fault", "dsync-delay-ms=100"))
+    prometheus.expect_fires("SynodDiskFull", lambda: take(shutil.disk_usage(small).free - (1 << 20)), write)
+
+
+@long_scenario
+def the_alerts_about_security_replicas_and_memory_fire(env):
+    c = with_http(env.cluster(nodes=1, log_mib=64))
+    n = c.nodes[0].start("--audit-log", f"{env.dir}/audit")
+    c.wait_ready()
+    prometheus = Prometheus(env, [n])
+    prometheus.expect_fires("SynodAuditLost", lambda: restart(n))  # switched off
+    prometheus.expect_fires("SynodPasswordsGuessed", lambda: None, lambda: [n.do("AUTH", os.urandom(8).hex(), "wrong") for _ in range(5)])
+    prometheus.expect_fires("SynodAuditLost", lambda: restart(n, "--audit-log", "/dev/full"), lambda: n.do("PING"))
+
+    cert, key = f"{env.dir}/node.crt", f"{env.dir}/node.key"
+    run([tool("openssl"), *"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 20 -subj /CN=node".split(), "-keyout", key, "-out", cert], check=True)
+    prometheus.expect_fires("SynodCertificateEnds", lambda: restart(
+        n, "--memory", "256", "--tls-port", str(free_ports(1)), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", cert))
+
+    unread = []
+
+    def ask_and_do_not_read():
+        for _ in range(4):
+            unread.append(n.conn())
+            unread[-1].send("GET", "large")
+    prometheus.expect_fires("SynodMemoryUsedUp", lambda: n.do("SET", "large", b"v" * (20 << 20)), ask_and_do_not_read)
+    for k in unread:
+        k.close()
+    prometheus.expect_fires("SynodReplicaDamaged", lambda: n.do("SYNOD", "REBUILD", 1))  # there is no peer to rebuild it from
+
+
+@long_scenario
+def the_alert_about_a_wrong_clock_fires(env):
+    if not env.options.clock:
+        raise Skip("no library that moves a process's clock (--clock)")
+    c, offset = with_http(env.cluster(log_mib=8)).up(), pathlib.Path(env.dir, "clock")
+    offset.write_bytes(struct.pack("<q", 30 * 10**9))
+    c.nodes[0].prefix = ["env", f"LD_PRELOAD={env.options.clock}", f"SYNOD_TEST_CLOCK={offset}"]
+    Prometheus(env, c.nodes).expect_fires("SynodClockWrong", lambda: restart(c.nodes[0]))
+
+
+# ---- the log, and a lost disk ----
+
+@scenario(backends=ONE)
+def the_log_honours_its_level_and_format(env):
+    c = env.cluster(nodes=1, log_mib=8)
+    n = c.nodes[0]
+    n.prefix = ["env", "TZ=XXX-9"]
+    n.start("--log-level", "warn", "--log-format", "json")
+    c.wait_ready()
+    n.do("EVAL", "redis.log(redis.LOG_NOTICE, 'hidden') redis.log(redis.LOG_WARNING, ARGV[1])", 0, 'shown\n"')
+    terminate(n)
+    lines = [json.loads(line) for line in n.said().splitlines()]
+    expect({line["level"] for line in lines} == {"warn"} and sum("shown" in line["message"] for line in lines) == 1, lines)
+    at = datetime.datetime.strptime(lines[-1]["time"], "%Y-%m-%dT%H:%M:%S.%f%z")
+    expect(abs(datetime.datetime.now(datetime.timezone.utc) - at) < datetime.timedelta(hours=1), "not UTC:", at)
+
+
+@long_scenario
+def the_advice_after_a_lost_disk_works(env):
+    c = env.cluster(log_mib=8).up()
+    n = c.nodes[2]
+    until(20, "the cluster map is written", lambda: n.status()["cluster"]["epoch"])
+    expect(n.do("SET", "a", "kept") == b"OK")
+    n.kill()
+    shutil.rmtree(n.dir)
+    expect(n.start().ended() == 1)
+    n.how = ["--join", re.search(r"start with --join (\S+)", n.said())[1]]
+    n.start()
+    until(60, "it joins as a new node", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
+
+
+if __name__ == "__main__":
+    if options_parse(__doc__).long:
+        move_into_a_namespace()
+    sys.exit(main())
