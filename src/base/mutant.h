@@ -225,6 +225,14 @@ enum mutant {
     MUTANT_TXN_LATE_RELEASE = 271,    /* a coordinator releases locks after it has sent PREPARE */
     MUTANT_LOCK_SPLIT_FIRST = 272,    /* a split aborts transactions that are older than it */
     MUTANT_LOCK_POP_OVERTAKES = 273,  /* a pop that waited for a lock overtakes a woken client */
+    /* idempotency tokens, and clients that disconnect */
+    MUTANT_ONCE_FLUSHED = 235,     /* FLUSHDB deletes the tokens of database 0 */
+    MUTANT_ONCE_ANY_USER = 236,    /* only the fingerprint keeps a stored reply from other users */
+    MUTANT_BLOCK_UNPROBED = 237,   /* a woken command runs although its client has disconnected */
+    MUTANT_BLOCK_AT_LEADER = 238,  /* ... or runs later, if it is queued at a remote leader */
+    MUTANT_BLOCK_IN_TXN = 239,     /* ... or commits, if it is a transaction over groups */
+    MUTANT_BLOCK_PIPELINE = 240,   /* commands behind an abandoned blocking command run */
+    MUTANT_BLOCK_HALF_CLOSE = 241, /* a half-closed connection loses its outstanding replies */
 };
 
 #ifdef SYNOD_MUTANTS

@@ -479,11 +479,31 @@ static void cmd_flush(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_ok(out);
 }
 
-/* FLUSHDB: the same where that takes nothing from another database, not even what is kept for a
- * token. Else -> how many keys there are to delete (node/call/spread.c). */
+static bool stop_at_first(void *ctx, struct bytes key, struct bytes value)
+{
+    (void)ctx, (void)key, (void)value;
+    return false;
+}
+
+/* Also returns true if the view missed. */
+static bool has_job_rows(struct view *v)
+{
+    struct buf lo = {0}, hi = {0};
+    if (v->slot_lo > 0) return false;
+    keys_kind(&lo, 0, KEYS_JOB);
+    keys_kind(&hi, 0, KEYS_JOB + 1);
+    enum view_result found =
+        view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, stop_at_first, NULL);
+    buf_deinit(&lo), buf_deinit(&hi);
+    return found != VIEW_ABSENT;
+}
+
+/* FLUSHDB wipes the group like FLUSHALL only if that loses nothing but keys of database 0: no other
+ * database, idempotency token or job. Otherwise it returns the number of keys, and the client's
+ * node deletes them page by page (node/call/spread.c). */
 static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (v->db || v->mixed) return reply_i64(out, view_keys(v));
+    if (v->db || v->mixed || has_job_rows(v)) return reply_i64(out, view_keys(v));
     cmd_flush(v, a, out);
 }
 
@@ -535,7 +555,7 @@ const struct command keys_commands[] = {
      .summary = "Deletes the keys of all databases, group by group", .syntax = "[ASYNC | SYNC]"},
     {"flushdb", NULL, -1, CMD_WRITE, .spread = CMD_SPREAD_FLUSH, .fn = cmd_flushdb,
      .group = "server", .since = "1.0.0",
-     .complexity = "O(N) for N keys; O(1) in a group that never had another database than 0",
+     .complexity = "O(N) for N keys; O(1) in a group that only ever held keys of database 0",
      .summary = "Deletes the keys of the selected database, some at a time",
      .syntax = "[ASYNC | SYNC]"},
     {"keys", NULL, 2, CMD_READONLY | CMD_WALK, .spread = CMD_SPREAD_CONCAT, .fn = scan_cmd_keys,

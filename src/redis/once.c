@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "redis/database.h"
 #include "redis/multi.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
@@ -142,7 +143,8 @@ static void kept_put(struct view *v, struct bytes row, const struct kept *k)
     index_key(row, k->expire_ms, &index);
     view_put(v, row, buf_bytes(&value));
     view_put(v, buf_bytes(&index), (struct bytes){0});
-    if (v->db) view_count(v, be16_get(row.data), 0); /* FLUSHDB in database 0 leaves it alone */
+    if (v->level >= DATABASE_LEVEL && !MUTANT(MUTANT_ONCE_FLUSHED))
+        view_prevent_wipe(v, be16_get(row.data));
     buf_deinit(&value), buf_deinit(&index);
 }
 

@@ -35,7 +35,7 @@ static inline struct tally_db tally_of(const struct tally *t, uint8_t db)
 {
     return db < t->dbs ? t->db[db] : (struct tally_db){0};
 }
-/* Has there ever been something of another database than 0? */
+/* Returns true if the group ever had a database other than 0, or view_prevent_wipe was called. */
 static inline bool tally_is_mixed(const struct tally *t)
 {
     return t->dbs > 1;

@@ -331,6 +331,14 @@ void view_count(struct view *v, uint16_t slot, int64_t delta)
     effects_count(&v->effects, slot, v->db, delta);
 }
 
+/* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
+ * (shard/tally.h). The last database is the least likely to have a WATCH that it could disturb. */
+void view_prevent_wipe(struct view *v, uint16_t slot)
+{
+    ASSERT(!v->alone);
+    effects_count(&v->effects, slot, KEYS_DATABASES - 1, 0);
+}
+
 uint64_t view_new_objid(struct view *v)
 {
     return v->objid_next++;

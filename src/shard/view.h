@@ -72,7 +72,7 @@ struct view {
     int64_t now_ms;
     uint8_t db; /* the database that keys are of now (redis/database.h); 0 after view_begin */
     uint8_t databases;    /* how many there are; after view_begin, as many as can be */
-    bool mixed;           /* at a leader: the group has had another database than 0 */
+    bool mixed;           /* at a leader: the group has had another database than 0, or a token */
     uint64_t dbs_written; /* a bit for each in which something was written */
     int64_t keys; /* live keys of the database in the group when the evaluation began (DBSIZE) */
     struct prng random;
@@ -217,6 +217,9 @@ void view_snap(struct view *v, uint64_t cut, uint64_t ttl_ms);
 /* The number of the database's live keys in `slot` changed by delta (created +1, deleted -1). 0
  * says just that the database is written to. */
 void view_count(struct view *v, uint16_t slot, int64_t delta);
+/* Makes the group of `slot` permanently `mixed`, so that FLUSHDB deletes its keys one by one
+ * instead of wiping it. Needs a cluster level that has numbered databases. */
+void view_prevent_wipe(struct view *v, uint16_t slot);
 uint64_t view_new_objid(struct view *v);
 
 static inline int64_t view_keys(const struct view *v)

@@ -389,4 +389,45 @@ TEST(the_last_of_many_keys_is_watched_too)
     cluster_deinit(&c);
 }
 
+/* Each command leaves the only token of its cluster: by one group's entry, or by a transaction. */
+TEST(flushdb_deletes_keys_and_keeps_tokens)
+{
+    static const char *const requests[][2] = {
+        {"IDEMPOTENT t INCR a", ":1\r\n"},
+        {"IDEMPOTENT t MSET a 1 b 1", "+OK\r\n"},
+        {"BEGIN\r\nSET a 1\r\nIDEMPOTENT t COMMIT", "+OK\r\n+OK\r\n+OK\r\n"}};
+    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+        struct cluster c;
+        cluster_init(&c, 3, 4, 3);
+        struct client *k = client_open(&c, 0);
+        client_says(k, requests[i][0], requests[i][1]);
+        for (int restart = 0; restart < 2; restart++) {
+            client_says(k, "MSET c 1 d 1\r\nFLUSHDB\r\nDBSIZE", "+OK\r\n+OK\r\n:0\r\n");
+            client_says(k, "MULTI\r\nFLUSHDB\r\nEXEC", "+OK\r\n" QUEUED "*1\r\n+OK\r\n");
+            client_says(k, requests[i][0], requests[i][1]);
+            client_says(k, "DBSIZE", ":0\r\n");
+            for (uint32_t n = 0; n < 3; n++) cluster_kill(&c, n);
+            for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
+            cluster_settle(&c);
+            k = client_open(&c, 0);
+        }
+        client_says(k, "FLUSHALL", "+OK\r\n");
+        client_says(k, requests[i][0], requests[i][1]);
+        client_says(k, "EXISTS a", ":1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(flushdb_keeps_a_token_that_a_split_has_moved)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *k = client_open(&c, 0);
+    cluster_run(&c, 2000);
+    client_says(k, "IDEMPOTENT t INCR a\r\nSYNOD GROUP SPLIT 0", ":1\r\n:1\r\n");
+    cluster_run(&c, 3000);
+    client_says(k, "FLUSHDB\r\nIDEMPOTENT t INCR a\r\nDBSIZE", "+OK\r\n:1\r\n:0\r\n");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

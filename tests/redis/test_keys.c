@@ -6,6 +6,7 @@
 #include "base/prng.h"
 #include "redis/scan.h"
 #include "ring/slot.h"
+#include "shard/effects.h"
 #include "shard/keys.h"
 
 TEST(del_unlink_exists_and_touch_count_what_they_met)
@@ -343,6 +344,21 @@ TEST(flushall_and_flushdb_leave_nothing)
         assert_int_equal(w.count, 0);
         EXPECT_RUN(&w, "dbsize", "0");
     }
+    world_deinit(&w);
+}
+
+TEST(flushdb_does_not_wipe_a_group_that_holds_a_job)
+{
+    struct buf key = {0}, effects = {0};
+    WORLD(w);
+    w.once = true; /* the row is no valid job */
+    keys_kind(&key, 0, KEYS_JOB);
+    effects_put(&effects, buf_bytes(&key), BYTES("job"));
+    world_apply(&w, buf_bytes(&effects));
+    EXPECT_RUN(&w, "mset a 1 b 2", "OK");
+    EXPECT_RUN(&w, "flushdb", "2");
+    assert_int_equal(world_rows(&w, KEYS_JOB), 1);
+    buf_deinit(&key), buf_deinit(&effects);
     world_deinit(&w);
 }
 

@@ -177,7 +177,7 @@ static void delete_begin(struct request *p)
     delete_scan(p);
 }
 
-/* Groups that have had database 0 alone are wiped; the others say how many keys are left. */
+/* Groups that hold only keys of database 0 are wiped; the others return their number of keys. */
 static void flush_begin(struct request *p)
 {
     if (!database_flush_parse(&p->args, &(struct reply){&p->reply, p->version}))
