@@ -96,8 +96,20 @@ static uint64_t fingerprint(const struct command *c, const struct cmd_args *requ
 
 /* ---- what is kept ---- */
 
+#define WITH_OWNER  0x80 /* in a row's version byte: the owner follows */
+#define OWNER_LEVEL 3    /* the cluster level from which rows have one */
+
+/* The user and database of a request. Users with all rights count as one, because their requests
+ * carry no user id (users_ticket). */
+static uint64_t owner_of(const struct view *v)
+{
+    return (v->user && !v->user->almighty ? (uint64_t)v->user->id << 8 : 0) + v->db;
+}
+
 struct kept {
     uint64_t expire_ms, fingerprint;
+    bool has_owner; /* set by kept_get; kept_put stores the view's owner */
+    uint64_t owner;
     uint8_t version;
     struct bytes reply; /* borrowed as view_get's values */
 };
@@ -125,7 +137,10 @@ static enum view_result kept_get(struct view *v, struct bytes row, struct kept *
     struct reader r = reader_of(value);
     k->expire_ms = reader_u64(&r);
     k->fingerprint = reader_u64(&r);
-    k->version = reader_u8(&r);
+    uint8_t version = reader_u8(&r);
+    k->version = version & (WITH_OWNER - 1);
+    k->has_owner = version & WITH_OWNER;
+    k->owner = k->has_owner ? reader_varint(&r) : 0;
     k->reply = reader_take(&r, reader_left(&r));
     ASSERT(!r.bad);
     if (v->now_ms <= (int64_t)k->expire_ms) return VIEW_FOUND;
@@ -138,7 +153,8 @@ static void kept_put(struct view *v, struct bytes row, const struct kept *k)
     struct buf value = {0}, index = {0};
     buf_u64(&value, k->expire_ms);
     buf_u64(&value, k->fingerprint);
-    buf_u8(&value, k->version);
+    buf_u8(&value, k->version | (v->level >= OWNER_LEVEL ? WITH_OWNER : 0));
+    if (v->level >= OWNER_LEVEL) buf_varint(&value, owner_of(v));
     buf_append_bytes(&value, k->reply);
     index_key(row, k->expire_ms, &index);
     view_put(v, row, buf_bytes(&value));
@@ -148,15 +164,18 @@ static void kept_put(struct view *v, struct bytes row, const struct kept *k)
     buf_deinit(&value), buf_deinit(&index);
 }
 
-/* A part of each fingerprint: nobody gets the answer of another user, or database. */
-static uint64_t asker_of(const struct view *v)
+/* Returns true if the row was stored for this request. The fingerprint only detects mistakes: its
+ * hash has no key, so a client can construct a request for any fingerprint. */
+static bool kept_matches(const struct kept *k, const struct view *v, uint64_t print)
 {
-    return (v->user && !v->user->almighty ? (uint64_t)v->user->id << 8 : 0) + v->db;
+    bool foreign = k->has_owner && k->owner != owner_of(v) && !MUTANT(MUTANT_ONCE_ANY_USER);
+    return !foreign && k->fingerprint == print;
 }
 
-static void kept_answer(const struct kept *k, uint64_t print, struct reply *out)
+static void kept_answer(const struct kept *k, const struct view *v, uint64_t print,
+                        struct reply *out)
 {
-    if (k->fingerprint != print)
+    if (!kept_matches(k, v, print))
         reply_error(out, ERR_OTHER);
     else if (k->version != out->version)
         reply_errorf(out, ERR_RESP, k->version);
@@ -181,7 +200,8 @@ static void run_and_keep(struct view *v, struct bytes row, const struct command 
         v->refused = VIEW_ANSWER_TOO_LARGE;
     else
         kept_put(v, row,
-                 &(struct kept){(uint64_t)(v->now_ms + ONCE_KEEP_MS), print, out->version, reply});
+                 &(struct kept){(uint64_t)(v->now_ms + ONCE_KEEP_MS), print,
+                                .version = out->version, .reply = reply});
 }
 
 static void once(struct view *v, const struct cmd_args *a, struct reply *out, bool nil)
@@ -196,7 +216,7 @@ static void once(struct view *v, const struct cmd_args *a, struct reply *out, bo
         buf_deinit(&row);
         return;
     }
-    uint64_t print = fingerprint(c, &request) + asker_of(v);
+    uint64_t print = fingerprint(c, &request) + owner_of(v);
 
     bool blind = !v->locks && MUTANT(MUTANT_ONCE_UNREAD);
     uint64_t work_max = v->work_max;
@@ -204,7 +224,7 @@ static void once(struct view *v, const struct cmd_args *a, struct reply *out, bo
     enum view_result found = blind ? VIEW_ABSENT : kept_get(v, buf_bytes(&row), &kept);
     v->work_max = work_max;
     if (found == VIEW_FOUND)
-        kept_answer(&kept, print, out);
+        kept_answer(&kept, v, print, out);
     else if (found == VIEW_ABSENT)
         run_and_keep(v, buf_bytes(&row), c, &request, print, nil, out);
     buf_deinit(&row);
@@ -228,16 +248,16 @@ enum view_result once_commit(struct view *v, struct bytes row, struct reply *out
 {
     struct kept kept;
     size_t before = out->out->size;
+    uint64_t print = PRINT_COMMIT + owner_of(v);
     enum view_result found = kept_get(v, row, &kept);
-    if (found == VIEW_FOUND && kept.fingerprint != PRINT_COMMIT + asker_of(v))
+    if (found == VIEW_FOUND && !kept_matches(&kept, v, print))
         reply_error(out, ERR_OTHER);
     else if (found != VIEW_MISS)
         reply_ok(out);
     if (found == VIEW_ABSENT && !MUTANT(MUTANT_ONCE_UNKEPT)) {
         struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
         uint64_t expire_ms = (uint64_t)(v->now_ms + ONCE_KEEP_MS);
-        kept_put(v, row,
-                 &(struct kept){expire_ms, PRINT_COMMIT + asker_of(v), out->version, reply});
+        kept_put(v, row, &(struct kept){expire_ms, print, .version = out->version, .reply = reply});
     }
     return found;
 }

@@ -7,7 +7,8 @@
  *   SYNOD ONCE token request...   request: a command that writes, with its arguments; or SYNOD EXEC
  *                                 and what follows it (redis/multi.h)
  *
- * Row (shard/keys.h, 'o'): expire_ms:8, fingerprint:8, RESP version:1, reply. The fingerprint is of
+ * The row (shard/keys.h, 'o'; docs/FORMAT.md) holds an expiry, a fingerprint, the RESP version, the
+ * owner (user and database) and the reply. Only the owner gets the reply. The fingerprint is of
  * the request's arguments, so that a token that is used again for another request is noticed; of a
  * transaction it is that of its commands, without what is watched and what the node itself answers.
  * A row goes like a key whose expiry has come, after ONCE_KEEP_MS; FLUSHALL forgets all.

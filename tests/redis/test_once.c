@@ -2,6 +2,7 @@
  * a second time. */
 #include "redis/world.h"
 #include "redis/once.h"
+#include "redis/user.h"
 #include "shard/keys.h"
 
 #define OTHER "ERR this token was used for another request; nothing was done"
@@ -123,6 +124,52 @@ TEST(what_nobody_sends_is_refused)
                "synod once aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa "
                "incr a",
                "1");
+    world_deinit(&w);
+}
+
+static uint8_t *stored_fingerprint(struct world *w)
+{
+    assert_int_equal(world_rows(w, KEYS_ONCE), 1);
+    struct world_row *row = w->rows;
+    while (row->key.data[2] != KEYS_ONCE) row++;
+    return row->value.data + 8;
+}
+
+/* The test makes the fingerprints collide by editing the row; a client can do so by choosing an
+ * argument. */
+TEST(an_equal_fingerprint_does_not_reveal_the_reply_of_another_user)
+{
+    const struct user ann = {.id = 2}, bob = {.id = 3}, *owners[] = {NULL, &ann};
+    uint8_t bobs[8];
+    WORLD(w);
+    w.user = &bob;
+    EXPECT_RUN(&w, "synod once t set {a}own x", "OK");
+    memcpy(bobs, stored_fingerprint(&w), sizeof bobs);
+    for (int i = 0; i < 2; i++) {
+        w.user = owners[i];
+        EXPECT_RUN(&w, "flushall", "OK");
+        EXPECT_RUN(&w, "set a private", "OK");
+        EXPECT_RUN(&w, "synod once t getdel a", "'private'");
+        EXPECT_RUN(&w, "synod once t getdel a", "'private'");
+        memcpy(stored_fingerprint(&w), bobs, sizeof bobs);
+        w.user = &bob;
+        EXPECT_RUN(&w, "synod once t set {a}own x", OTHER);
+    }
+    world_deinit(&w);
+}
+
+TEST(a_reply_stored_below_level_3_has_the_old_format_and_stays_valid)
+{
+    const struct user ann = {.id = 2}, bob = {.id = 3};
+    WORLD(w);
+    w.user = &ann;
+    w.level = 2;
+    EXPECT_RUN(&w, "synod once t incr a", "1");
+    assert_memory_equal(stored_fingerprint(&w) + 8, "\2:1\r\n", 5);
+    w.level = 3;
+    EXPECT_RUN(&w, "synod once t incr a", "1");
+    w.user = &bob;
+    EXPECT_RUN(&w, "synod once t incr a", OTHER);
     world_deinit(&w);
 }
 

@@ -10,7 +10,8 @@
 
 void world_init(struct world *w)
 {
-    *w = (struct world){.now_ms = 1700000000000, .seed = 1, .position = 1, .version = 2};
+    *w = (struct world){
+        .now_ms = 1700000000000, .seed = 1, .position = 1, .version = 2, .level = UINT8_MAX};
     w->keys_of_slot = mem_zalloc(SLOT_COUNT * sizeof *w->keys_of_slot);
     view_init(&w->view);
 }
@@ -197,6 +198,8 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     view_begin(&w->view, &source, w->now_ms, w->seed, w->position << 16, 0, SLOT_COUNT);
     w->view.keys = w->keys;
     w->view.scripts = w->scripts;
+    w->view.user = w->user;
+    w->view.level = w->level;
     c->fn(&w->view, a, &reply);
 }
 
