@@ -50,8 +50,8 @@ struct io_handler {
     /* The connection is gone (error < 0, or 0 for end of stream), or a connect failed (opened was
      * never called). Not called after io_conn_close. The io_conn is freed when this returns. */
     void (*closed)(void *ctx, struct io_conn *c, int error);
-    /* The other end will send nothing more, but the connection is paused, so it does not end yet:
-     * c->ended from now on. May be NULL. */
+    /* The other end will send nothing more; c->ended is set. `closed` follows as soon as the
+     * connection is not paused, so the handler can pause it to send more. May be NULL. */
     void (*ended)(void *ctx, struct io_conn *c);
 };
 
@@ -127,6 +127,7 @@ struct io_ops {
                                void *ctx);
     void (*conn_close)(struct io *, struct io_conn *, bool flush);
     void (*conn_pause)(struct io *, struct io_conn *, bool paused);
+    bool (*conn_has_ended)(struct io *, struct io_conn *);
     void (*conn_dirty)(struct io *,
                        struct io_conn *); /* its out-buffer has got something to send this turn */
 
@@ -247,6 +248,12 @@ static inline void io_conn_close(struct io_conn *c, bool flush)
 static inline void io_conn_pause(struct io_conn *c, bool paused)
 {
     c->io->ops->conn_pause(c->io, c, paused);
+}
+/* Returns true if the other end has closed, half-closed or reset the connection, even if the event
+ * has not been delivered yet or unread bytes precede it. Costs a system call. */
+static inline bool io_conn_has_ended(struct io_conn *c)
+{
+    return c->ended || c->io->ops->conn_has_ended(c->io, c);
 }
 static inline void io_conn_set_user(struct io_conn *c, void *user)
 {

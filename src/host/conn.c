@@ -8,6 +8,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -276,6 +277,14 @@ void conn_pause(struct io *io, struct io_conn *ic, bool paused)
     if (c->resumed || again) conn_make_ready(host_of(io), c);
 }
 
+bool conn_has_ended(struct io *io, struct io_conn *ic)
+{
+    const struct conn *c = conn_of(ic);
+    struct pollfd p = {.fd = c->fd, .events = POLLRDHUP}; /* POLLHUP and POLLERR are implied */
+    (void)io;
+    return c->eof || c->error || poll(&p, 1, 0) > 0;
+}
+
 /* ---- sending ---- */
 
 void conn_dirty(struct io *io, struct io_conn *ic)
@@ -508,6 +517,14 @@ void conn_close(struct io *io, struct io_conn *ic, bool flush)
         conn_kill(h, c);
 }
 
+static void conn_step_ended(struct host *h, struct conn *c)
+{
+    bool first = !c->io.ended;
+    c->io.ended = true;
+    if (first && c->io.handler->ended) c->io.handler->ended(c->io.ctx, &c->io);
+    if (c->state == CONN_OPEN && !c->paused && !c->resumed) conn_finish(h, c, 0);
+}
+
 static void conn_step_open(struct host *h, struct conn *c)
 {
     if (c->drained) {
@@ -528,11 +545,8 @@ static void conn_step_open(struct host *h, struct conn *c)
         if (conn_reading(c)) h->ops->read(h, c);
     } else if (c->heard_turn == h->stats.turns) {
         conn_make_ready(h, c);
-    } else if (!c->paused) {
-        conn_finish(h, c, 0);
-    } else if (!c->io.ended) {
-        c->io.ended = true;
-        if (c->io.handler->ended) c->io.handler->ended(c->io.ctx, &c->io);
+    } else {
+        conn_step_ended(h, c);
     }
 }
 

@@ -106,6 +106,7 @@ static const struct io_ops host_io_ops = {
     .connect = conn_connect,
     .conn_close = conn_close,
     .conn_pause = conn_pause,
+    .conn_has_ended = conn_has_ended,
     .conn_dirty = conn_dirty,
     .file_open = files_open,
     .file_close = files_close,

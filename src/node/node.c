@@ -142,8 +142,10 @@ static const struct seat_hooks seat_hooks = {.map_row = ring_row_stored,
                                              .slots_changed = ring_route,
                                              .unreadable = node_scrub,
                                              .look = group_look};
-static const struct call_hooks call_hooks = {
-    .keeps = front_keeps, .ends = block_free, .abroad = txn_take_over};
+static const struct call_hooks call_hooks = {.keeps = front_keeps,
+                                             .ends = block_free,
+                                             .abroad = txn_take_over,
+                                             .abandoned = block_is_abandoned};
 static const struct fleet_hooks fleet_hooks = {.job_frame = job_on_frame,
                                                .post_frame = post_on_frame,
                                                .peer_lost = post_peer_lost,

@@ -109,6 +109,7 @@ struct io_conn *net_connect(struct io *io, const char *address, const struct io_
                             void *ctx);
 void net_close(struct io *io, struct io_conn *c, bool flush);
 void net_pause(struct io *io, struct io_conn *c, bool paused);
+bool net_has_ended(struct io *io, struct io_conn *c);
 void net_dirty(struct io *io, struct io_conn *c);
 void net_handle(struct host *h, struct conn *c); /* one ready connection's handlers */
 struct conn *net_ready(struct host *h);          /* takes the first ready connection; NULL: none */

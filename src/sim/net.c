@@ -502,6 +502,21 @@ void net_pause(struct io *io, struct io_conn *base, bool paused)
     c->paused = paused;
 }
 
+bool net_has_ended(struct io *io, struct io_conn *base)
+{
+    const struct conn *c = (struct conn *)(void *)base;
+    (void)io;
+    return c->over || !c->stream || c->stream->pipe[!c->side].ended;
+}
+
+void world_half_close(struct io_conn *base)
+{
+    struct conn *c = (struct conn *)(void *)base;
+    ASSERT(c->stream && c->stream->open);
+    conn_flush(c, true);
+    conn_say_goodbye(c, false);
+}
+
 /* ---- handlers ---- */
 
 struct conn *net_ready(struct host *h)
@@ -589,13 +604,11 @@ void net_handle(struct host *h, struct conn *c)
         if (c->gone || h->dead) return;
     }
     struct pipe *p = &c->stream->pipe[!c->side];
-    if (!p->ended || p->arrived.size || c->resumed) return;
-    if (!c->paused) {
-        conn_finish(c, 0);
-    } else if (!c->base.ended) {
-        c->base.ended = true;
-        if (c->base.handler->ended) c->base.handler->ended(c->base.ctx, &c->base);
-    }
+    if (!p->ended || p->arrived.size || (c->resumed && !c->paused)) return;
+    bool first = !c->base.ended;
+    c->base.ended = true;
+    if (first && c->base.handler->ended) c->base.handler->ended(c->base.ctx, &c->base);
+    if (!c->gone && !h->dead && !c->paused && !c->resumed) conn_finish(c, 0);
 }
 
 /* ---- connecting ---- */

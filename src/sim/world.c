@@ -171,6 +171,7 @@ const struct io_ops world_ops = {
     .connect = net_connect,
     .conn_close = net_close,
     .conn_pause = net_pause,
+    .conn_has_ended = net_has_ended,
     .conn_dirty = net_dirty,
     .file_open = disk_open,
     .file_close = disk_close,

@@ -129,6 +129,8 @@ void world_pause(struct world *w, uint32_t host,
                  uint64_t duration); /* no turns; the kernel goes on */
 void world_resume(struct world *w, uint32_t host);
 bool world_paused(const struct world *w, uint32_t host);
+/* shutdown(SHUT_WR) for an open connection of this world: its owner still receives. */
+void world_half_close(struct io_conn *c);
 void world_wall_jump(struct world *w, uint32_t host, int64_t ms);
 void world_set_rate(struct world *w, uint32_t host, int32_t ppm);
 

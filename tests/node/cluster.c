@@ -430,6 +430,13 @@ struct bytes client_reply(struct client *c, struct buf *storage)
     return buf_bytes(storage);
 }
 
+void client_half_close(struct client *c)
+{
+    world_enter(c->cluster->w, CLIENT_HOST);
+    world_half_close(c->conn);
+    world_leave(c->cluster->w, CLIENT_HOST);
+}
+
 void client_close(struct client *c)
 {
     if (!c->conn) return;

@@ -98,6 +98,8 @@ void client_unpack(struct client *c, const char *key);
 /* The next whole reply; valid until the next call. */
 struct bytes client_reply(struct client *c, struct buf *storage);
 void client_close(struct client *c);
+/* Closes the sending side only. The connection must have been established. */
+void client_half_close(struct client *c);
 /* Reads nothing from now on; or reads again. */
 void client_deafen(struct client *c, bool deaf);
 

@@ -269,6 +269,130 @@ TEST(what_comes_after_a_client_hung_up_stays)
     cluster_deinit(&c);
 }
 
+/* ---- clients that disconnect ---- */
+
+static void expect_closed(struct client *k)
+{
+    cluster_run(k->cluster, 100);
+    assert_null(k->conn);
+    assert_int_equal(k->got.size, 0);
+}
+
+/* The node is stalled while first the wake-up and then the end of the stream reach it. Keys q and b
+ * are in different groups. */
+TEST(a_close_that_is_delivered_after_the_wake_up_takes_nothing)
+{
+    static const struct {
+        const char *wait, *push, *pushed, *check, *checked;
+    } cases[] = {
+        {"BLPOP q 0", "RPUSH q x", ":1\r\n", "LLEN q", ":1\r\n"},
+        {"BRPOP b q 0", "RPUSH q x", ":1\r\n", "LLEN q", ":1\r\n"},
+        {"BLMPOP 0 1 q LEFT", "RPUSH q x", ":1\r\n", "LLEN q", ":1\r\n"},
+        {"BRPOPLPUSH q {q}2 0", "RPUSH q x", ":1\r\n", "LLEN q", ":1\r\n"},
+        {"BLMOVE q b LEFT LEFT 0", "RPUSH q x", ":1\r\n", "LLEN q", ":1\r\n"},
+        {"BZPOPMIN q 0", "ZADD q 1 x", ":1\r\n", "ZCARD q", ":1\r\n"},
+        {"BZMPOP 0 1 q MAX", "ZADD q 1 x", ":1\r\n", "ZCARD q", ":1\r\n"},
+        {"XREADGROUP GROUP g c BLOCK 0 STREAMS {q}s >", "XADD {q}s 1-1 f v", "$3\r\n1-1\r\n",
+         "XPENDING {q}s g - + 1", "*0\r\n"},
+    };
+    struct cluster c;
+    cluster_init(&c, 3, 2, 0);
+    cluster_run(&c, 5000); /* leaderships have stopped moving */
+    uint32_t node = cluster_other(&c, 1);
+    struct client *k = client_open(&c, cluster_leader(&c, 1));
+    client_says(k, "XGROUP CREATE {q}s g $ MKSTREAM", "+OK\r\n");
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct client *w = wait_for(&c, node, cases[i].wait);
+        world_pause(c.w, node, 20 * MILLISECOND);
+        client_say(k, "%s", cases[i].push);
+        world_run(c.w, world_now(c.w) + 10 * MILLISECOND, NULL);
+        client_close(w);
+        world_run(c.w, world_now(c.w) + 200 * MILLISECOND, NULL);
+        client_expect(k, cases[i].pushed);
+        client_says(k, cases[i].check, cases[i].checked);
+        client_says(k, "SET q 1\r\nDEL q", "+OK\r\n:1\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+/* The command never gets as far as blocking on the key: it is queued behind the key's lock. */
+TEST(a_pop_that_waits_for_a_lock_is_cancelled_when_its_client_disconnects)
+{
+    static const char *const pops[] = {"BLPOP q 0", "BLMOVE q b LEFT LEFT 0"};
+    struct cluster c;
+    cluster_init(&c, 3, 2, 0);
+    struct client *holder = client_open(&c, 0);
+    for (uint32_t i = 0; i < 6; i++) {
+        struct client *w = client_open(&c, i % 3);
+        client_says(holder, "BEGIN\r\nRPUSH q x", "+OK\r\n:1\r\n");
+        client_say(w, "%s", pops[i / 3]);
+        cluster_run(&c, 20);
+        client_half_close(w);
+        cluster_run(&c, 300);
+        client_says(holder, "COMMIT", "+OK\r\n");
+        cluster_run(&c, 200);
+        expect_closed(w);
+        client_says(holder, "LPOP q", "$1\r\nx\r\n");
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_half_closed_connection_is_answered_up_to_the_command_that_blocks)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 0);
+    struct client *k = client_open(&c, 0);
+    for (uint32_t i = 0; i < 12; i++) {
+        struct client *w = client_open(&c, i % 3);
+        client_says(w, "PING", "+PONG\r\n");
+        client_say(w, "RPUSH q x\r\nBLPOP %s 0\r\nBLPOP q 0\r\nINCR behind", i % 2 ? "q" : "b q");
+        if (i < 6) cluster_run(&c, 100); /* it blocks before the end of the stream arrives */
+        client_half_close(w);
+        client_expect(w, ":1\r\n");
+        expect_popped(w, "q", "x");
+        expect_closed(w);
+        client_says(k, "EXISTS behind q", ":0\r\n");
+    }
+    for (uint32_t i = 0; i < 3; i++) {
+        struct client *w = client_open(&c, i);
+        client_says(w, "PING", "+PONG\r\n");
+        client_say(w, "SET q 1\r\nGET q\r\nDEL q");
+        client_half_close(w);
+        client_expect(w, "+OK\r\n$1\r\n1\r\n:1\r\n");
+        expect_closed(w);
+        assert_int_equal(waiting_at(&c, i), 0);
+    }
+    cluster_deinit(&c);
+}
+
+/* A worker can stop without loss by half-closing and reading to the end. */
+TEST(a_client_that_half_closes_at_any_moment_gets_the_item_or_leaves_it)
+{
+    struct cluster c;
+    uint32_t delivered = 0, tries = 60;
+    cluster_init(&c, 3, 1, 0);
+    struct client *k = client_open(&c, 0);
+    for (uint32_t i = 0; i < tries; i++) {
+        struct client *w = client_open(&c, i % 3);
+        client_say(w, "BLPOP q 0");
+        cluster_run(&c, 50);
+        client_say(k, "RPUSH q x");
+        world_run(c.w, world_now(c.w) + i / 3 * 50 * MICROSECOND, NULL);
+        client_half_close(w);
+        cluster_run(&c, 100);
+        client_expect(k, ":1\r\n");
+        bool got = w->got.size > 0;
+        if (got) expect_popped(w, "q", "x");
+        expect_closed(w);
+        client_says(k, "DEL q", got ? ":0\r\n" : ":1\r\n");
+        delivered += got;
+    }
+    assert_in_range(delivered, 1, tries - 1);
+    cluster_deinit(&c);
+}
+
+/* ---- timeouts, errors and order ---- */
+
 TEST(time_is_over_when_it_was_said_and_answered_as_redis_does)
 {
     struct cluster c;

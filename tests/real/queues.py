@@ -4,6 +4,7 @@
 Whatever is not answered is asked again with its token, so in the end each job must have been done once, and all three must agree."""
 import itertools
 import random
+import socket
 import sys
 import threading
 import time
@@ -194,6 +195,30 @@ def fields_of_a_hash_expire_by_themselves_and_stay_gone(env):
     expect(a.do("HGET", "session", "f1") is None and a.do("HGET", "session", "f2") == b"v" * 20)
     expect(len(b.do("HGETALL", "session")) == 200)
     c.expect_equal_digests(seconds=40)
+
+
+@scenario(limit=60)
+def a_client_that_has_disconnected_takes_no_item(env):
+    """The node is stopped meanwhile, so it finds the push and the end of the stream in one iteration of its loop."""
+    n = env.cluster(nodes=1, groups=1).up().any()
+    with n.conn() as pusher:
+        for i in range(20):
+            worker = n.conn()
+            worker.send("BLPOP", f"q{i}", 0)
+            until(10, "the worker blocks", lambda: b"blocked_clients:1" in pusher.do("INFO", "clients"), pause=0.002)
+            n.pause()
+            worker.close()
+            pusher.send("RPUSH", f"q{i}", "job")
+            n.resume()
+            expect(pusher.reply() == 1)
+            until(10, "the worker is gone", lambda: b"connected_clients:1\r" in pusher.do("INFO", "clients"), pause=0.002)
+            expect(pusher.do("LLEN", f"q{i}") == 1, "the item is lost")
+    for commands, replies in ((b"SET a 1\r\nGET a\r\n", b"+OK\r\n$1\r\n1\r\n"), (b"INCR a\r\nBLPOP none 0\r\nINCR a\r\n", b":2\r\n")):
+        with n.conn() as k:
+            k.raw(commands)
+            k.sock.shutdown(socket.SHUT_WR)
+            expect(k.rest() == replies, "a half-closed connection got other replies to", commands)
+    expect(n.do("GET", "a") == b"2", "the command behind BLPOP ran")
 
 
 if __name__ == "__main__":

@@ -295,7 +295,9 @@ bool client_takes(const struct client *c, const struct request *r)
 
 void client_pause(struct client *c)
 {
-    bool pause = client_must_pause(c);
+    /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
+    bool lingers = c->conn->ended && c->answer_count && !MUTANT(MUTANT_BLOCK_HALF_CLOSE);
+    bool pause = lingers || client_must_pause(c);
     if (pause == c->paused) return;
     c->paused = pause;
     io_conn_pause(c->conn, pause);

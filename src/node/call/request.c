@@ -382,6 +382,13 @@ void request_status(struct request *r, enum wire_status status)
     request_done(r);
 }
 
+/* Frees a request that is `gone` and was not evaluated. The node that called off a blocking command
+ * keeps a half-closed connection open until it knows whether an item was taken. */
+static void request_drop(struct request *r)
+{
+    r->origin && r->command->awaits ? request_status(r, WIRE_NOT_DONE) : request_free(r);
+}
+
 /* ---- evaluating ---- */
 
 static void request_fetched(void *ctx, struct space_fetch *f);
@@ -662,7 +669,7 @@ static void request_fetched(void *ctx, struct space_fetch *f)
         return;
     }
     if (r->gone) {
-        request_free(r);
+        request_drop(r);
         return;
     }
     group_signal(n->group[r->group], CAUSE_ANY);
@@ -791,7 +798,11 @@ static void request_try(struct request *r, struct group *g)
 {
     if (r->state != REQUEST_WAITING) return;
     if (r->gone) {
-        request_free(r);
+        request_drop(r);
+        return;
+    }
+    if (r->command->awaits && g->node->call->abandoned(r) && !MUTANT(MUTANT_BLOCK_UNPROBED)) {
+        request_error(r, TEXT_ABANDONED);
         return;
     }
     if (r->called_off) {

@@ -10,6 +10,8 @@ struct call_hooks {
     bool (*keeps)(struct request *r); /* a client's has its reply. True: it waits for another one */
     void (*ends)(struct request *r);  /* one that was kept is freed */
     void (*abroad)(struct request *r); /* its keys are of several groups after all */
+    /* Returns true for a blocking command that must not run because its client has disconnected. */
+    bool (*abandoned)(const struct request *r);
 };
 
 enum request_state {
@@ -152,6 +154,7 @@ void request_free_all(struct node *n);
     "TRYAGAIN its keys turned out to be of several groups (a script came to "                      \
     "some that it did not declare, or a group was split), and what was sent "                      \
     "behind it was done first; nothing of it was done, send it again"
+#define TEXT_ABANDONED "TRYAGAIN the client has disconnected; nothing was changed"
 #define TEXT_UNKNOWN                                                                               \
     "UNKNOWN the leader was lost before the outcome was known; the write may or may not have "     \
     "been done"

@@ -276,6 +276,8 @@ static bool is_overtaken(const struct transaction *t)
 static void vote(struct transaction *t, const struct view *v)
 {
     if (t->roams && is_overtaken(t)) return transaction_refuse_with(t, TEXT_OVERTAKEN);
+    if (t->node->call->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
+        return transaction_refuse_with(t, TEXT_ABANDONED);
     if (t->view || t->roams) transaction_put_all_items(t);
     split_effects(t, v);
     buf_append_bytes(&t->notices, buf_bytes(&v->notices));

@@ -9,7 +9,13 @@
  *
  * A leader gives the word to one at a time. Who has it and does not take what is there (its client
  * is gone, its time over, another group was first) passes it on (SYNOD PASS). Of a node that can do
- * so no more the leader hears by its connection, and looks at all who wait. */
+ * so no more the leader hears by its connection, and looks at all who wait.
+ *
+ * A client that has closed or half-closed its connection must not take an item. The end of the
+ * stream may be delivered after the wake-up, so the socket is probed just before the command is
+ * evaluated, forwarded or committed (block_is_abandoned). An abandoned command closes its
+ * connection without a reply, and the commands behind it do not run, as in Redis. A command that
+ * has already taken an item is still answered, because a half-closed client can read the reply. */
 #include "node/front/front.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -20,6 +26,7 @@
 #define AGAIN_AFTER (20 * MS)  /* where a group could not be asked */
 #define SCAN_FOR    (200 * MS) /* groups that do not answer by then have nothing */
 #define AT_ONCE     (20 * MS)  /* who gets something by then has not waited */
+#define FIRST_TRY   (200 * MS) /* after this a command counts as blocked, whatever delays it */
 #define ID_TEXT     44         /* ms-seq */
 
 struct word { /* asked of one group */
@@ -39,6 +46,7 @@ struct blocked {
     struct word *word;
     uint32_t words;        /* 0: it does not wait, but is done */
     bool first;            /* the command itself was not done yet: it may have an error to tell */
+    bool waited;           /* it has blocked, because its keys had nothing */
     bool scans;            /* all groups are asked what they have now */
     bool unsure;           /* ... are to be, for there may be something */
     struct bytes *narrow;  /* the command's arguments for one key, while it is done for that; */
@@ -62,6 +70,43 @@ static void look_at(struct blocked *b, uint64_t at)
 }
 
 static void look(struct alarm *a);
+
+/* ---- clients that disconnect ---- */
+
+static bool may_wait(const struct request *r, uint64_t *ms)
+{
+    return r->client && !r->traced && !r->client->session && await_time(r->command, &r->args, ms);
+}
+
+/* The first try is exempt: a client may send BLPOP, half-close, and read an item that was there. */
+static uint64_t abandoned_from(const struct request *r)
+{
+    return r->blocked && r->blocked->waited ? r->came : r->came + FIRST_TRY;
+}
+
+bool block_is_abandoned(const struct request *r)
+{
+    uint64_t ms;
+    return may_wait(r, &ms) && r->node->now >= abandoned_from(r) &&
+           io_conn_has_ended(r->client->conn);
+}
+
+/* The connection is closed in place of this request's reply (client.c, hangs_up). */
+static void close_instead(struct request *r)
+{
+    if (MUTANT(MUTANT_BLOCK_PIPELINE)) return;
+    r->given_up = true;
+    r->client->closing = true;
+}
+
+/* Schedules `look` for when the command counts as abandoned. A scan has its own, short timeout. */
+static void cancel_if_ended(struct blocked *b)
+{
+    struct request *r = b->r;
+    if (!r->client->conn->ended || (b->words && b->scans)) return;
+    alarm_clear(&r->node->alarms, &b->alarm);
+    alarm_set(&r->node->alarms, &b->alarm, abandoned_from(r));
+}
 
 /* ---- asking ---- */
 
@@ -165,9 +210,11 @@ static void ask_all(struct blocked *b)
     await_items(b->r->command, &b->r->args, add_group, b);
     b->scans = b->unsure;
     b->unsure = false;
+    b->waited |= !b->scans;
     look_at(b, b->scans ? b->r->node->now + SCAN_FOR : b->until);
     for (uint32_t i = 0; i < b->words; i++) ask_word(b, &b->word[i]);
     count(b);
+    cancel_if_ended(b);
 }
 
 /* Nobody waits for its answer any more. */
@@ -264,6 +311,7 @@ static void go_on(struct blocked *b, struct bytes key)
     stop_waiting(b);
     if (one) narrow(b, buf_bytes(&copy));
     buf_deinit(&copy);
+    cancel_if_ended(b);
     dispatch_again(r);
 }
 
@@ -295,6 +343,7 @@ static void end(struct blocked *b)
 {
     stop_waiting(b);
     b->over = true;
+    if (b->r->client->conn->ended) close_instead(b->r);
     request_done(b->r); /* with the nil that it was answered */
 }
 
@@ -375,7 +424,6 @@ static void wait_for_word(struct request *r, uint64_t until, bool unsure)
 
 static uint64_t end_of(const struct request *r, uint64_t ms)
 {
-    if (r->client->conn->ended) return 0;
     return ms && ms < INT64_MAX / MS ? r->came + ms * MS : UINT64_MAX;
 }
 
@@ -433,8 +481,7 @@ bool block_begins(struct request *r)
     uint64_t ms, now = r->node->now;
     bool whole = !b || !b->narrow; /* else nil says nothing of its other keys */
     if (b) widen(b);
-    bool waits = !r->traced && !c->session && await_time(r->command, &r->args, &ms);
-    if (!waits || (b && b->over)) return false;
+    if (!may_wait(r, &ms) || (b && b->over)) return false;
     if (r->unknown) return false; /* it may have taken something */
     if (is_put_off(r)) {
         whole = false;
@@ -444,12 +491,16 @@ bool block_begins(struct request *r)
         if (!nil && !b) c->idles = false;
         if (!nil) return false;
     }
+    if (block_is_abandoned(r)) {
+        close_instead(r);
+        return false;
+    }
     if (b && b->ends) {
         end_with(r, b->error);
         return false;
     }
     uint64_t until = end_of(r, ms);
-    bool unsure = !whole && until && now < r->came + REQUEST_DEADLINE;
+    bool unsure = !whole && now < r->came + REQUEST_DEADLINE;
     if (now >= until && !unsure) return false;
     wait_for_word(r, until, unsure);
     return true;
@@ -522,12 +573,24 @@ bool block_end(struct client *c, const char *error)
     return true;
 }
 
+void block_client_ended(struct client *c)
+{
+    struct request *r = c->barrier;
+    uint64_t ms;
+    if (!r || !may_wait(r, &ms)) return;
+    if (!r->blocked) r->blocked = blocked_new(r);
+    cancel_if_ended(r->blocked);
+}
+
 static void look(struct alarm *a)
 {
     struct blocked *b = LIST_OF(a, struct blocked, alarm);
-    if (b->scans) {
+    if (!b->words) { /* cancel_if_ended: the command itself is under way */
+        if (b->r->state == REQUEST_FORWARDED && !MUTANT(MUTANT_BLOCK_AT_LEADER))
+            room_call_off(b->r, false);
+    } else if (b->scans) {
         end_scan(b);
-    } else if (b->r->node->now >= b->until) {
+    } else if (b->r->node->now >= b->until || b->r->client->conn->ended) {
         end(b);
     } else {
         stop_waiting(b);

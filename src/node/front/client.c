@@ -282,12 +282,15 @@ static void client_drained(void *ctx, struct io_conn *conn)
     client_release(c);
 }
 
-/* Whoever has said all that it will, and waits for a key, is mostly gone. */
+/* The client has closed or half-closed its connection; TCP does not show which. As in Redis, its
+ * commands are run and answered up to the first one that blocks. */
 static void client_ended(void *ctx, struct io_conn *conn)
 {
     struct client *c = conn->user;
     node_begin(ctx);
-    if (c && !MUTANT(MUTANT_POP_FOR_DEAD)) (void)block_end(c, NULL);
+    if (!c) return;
+    if (!MUTANT(MUTANT_POP_FOR_DEAD)) block_client_ended(c);
+    client_pause(c);
 }
 
 static void client_closed(void *ctx, struct io_conn *conn, int error)

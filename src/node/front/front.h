@@ -76,6 +76,9 @@ bool block_first(struct client *c, const struct command *cmd, const struct cmd_a
 bool block_begins(struct request *r);
 void block_free(struct request *r);
 bool block_waits(const struct request *r);
+/* The client has closed or half-closed its connection: cancels its blocking command, if any. */
+void block_client_ended(struct client *c);
+bool block_is_abandoned(const struct request *r); /* call_hooks.abandoned */
 
 /* ---- census.c ---- */
 /* As of the last sample; if that is old, another is taken for the next who asks. */
