@@ -6,23 +6,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static uint8_t lower(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c;
-}
-
 bool bytes_equal_nocase(struct bytes a, const char *word)
 {
     size_t i = 0;
     for (; i < a.size && word[i]; i++)
-        if (lower(a.data[i]) != lower((uint8_t)word[i])) return false;
+        if (bytes_lower(a.data[i]) != bytes_lower((uint8_t)word[i])) return false;
     return i == a.size && !word[i];
 }
 
 int bytes_compare_nocase(struct bytes a, struct bytes b)
 {
     for (size_t i = 0; i < a.size && i < b.size; i++)
-        if (lower(a.data[i]) != lower(b.data[i])) return lower(a.data[i]) - lower(b.data[i]);
+        if (bytes_lower(a.data[i]) != bytes_lower(b.data[i]))
+            return bytes_lower(a.data[i]) - bytes_lower(b.data[i]);
     return (a.size > b.size) - (a.size < b.size);
 }
 
@@ -81,67 +77,4 @@ size_t bytes_put_double(char text[BYTES_DOUBLE_MAX], double v)
         if (strtod(text, NULL) == v) break;
     }
     return (size_t)size;
-}
-
-/* One [class] at *p (which stands on the '['); moves *p to its last byte. Redis: ']' ends it, '\'
- * quotes, a-z in any order. */
-static bool glob_class(struct bytes pat, size_t *p, uint8_t c, bool nocase)
-{
-    size_t i = *p + 1;
-    bool negate = i < pat.size && pat.data[i] == '^', hit = false;
-    if (negate) i++;
-    for (; i < pat.size && pat.data[i] != ']'; i++) {
-        uint8_t lo = pat.data[i], hi;
-        if (lo == '\\' && i + 1 < pat.size) lo = pat.data[++i];
-        hi = lo;
-        if (i + 2 < pat.size && pat.data[i + 1] == '-') {
-            hi = pat.data[i + 2];
-            i += 2;
-        }
-        if (nocase) lo = lower(lo), hi = lower(hi);
-        if (lo > hi) {
-            uint8_t swap = lo;
-            lo = hi, hi = swap;
-        }
-        if (c >= lo && c <= hi) hit = true;
-    }
-    *p = i < pat.size ? i : pat.size - 1;
-    return hit != negate;
-}
-
-/* Greedy with one point of return per '*': the last star is the only one worth going back to. */
-bool bytes_glob(struct bytes pat, struct bytes text, bool nocase)
-{
-    size_t p = 0, t = 0, star = SIZE_MAX, mark = 0;
-
-    while (t < text.size) {
-        uint8_t c = nocase ? lower(text.data[t]) : text.data[t];
-        size_t at = p;
-        bool ok = false;
-        if (p < pat.size && pat.data[p] == '*') {
-            star = p++;
-            if (p == pat.size) return true;
-            mark = t;
-            continue;
-        }
-        if (p < pat.size && pat.data[p] == '?') {
-            ok = true;
-        } else if (p < pat.size && pat.data[p] == '[') {
-            ok = glob_class(pat, &at, c, nocase);
-        } else if (p < pat.size) {
-            if (pat.data[p] == '\\' && p + 1 < pat.size) at = p + 1;
-            ok = (nocase ? lower(pat.data[at]) : pat.data[at]) == c;
-        }
-        if (ok) {
-            p = at + 1;
-            t++;
-        } else if (star != SIZE_MAX) {
-            p = star + 1;
-            t = ++mark;
-        } else {
-            return false;
-        }
-    }
-    while (p < pat.size && pat.data[p] == '*') p++;
-    return p == pat.size;
 }

@@ -68,8 +68,13 @@ bool bytes_to_double(struct bytes text, long double *out);
 #define BYTES_DOUBLE_MAX 32
 size_t bytes_put_double(char text[BYTES_DOUBLE_MAX], double v);
 
-/* Glob match with *, ?, [a-z], [^x] and backslash, as Redis's KEYS; linear in practice and bounded
- * in nesting. */
+static inline uint8_t bytes_lower(uint8_t c) /* ASCII only */
+{
+    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c;
+}
+
+/* Glob match with *, ?, [a-z], [^x] and backslash, as Redis's KEYS. May take pattern.size *
+ * text.size steps: if a client chooses the pattern, charge that beforehand or use base/glob.h. */
 bool bytes_glob(struct bytes pattern, struct bytes text, bool nocase);
 
 /* Big-endian, so that memcmp order is number order. The caller provides the room. */

@@ -203,6 +203,8 @@ static void command_docs(const struct cmd_args *a, struct reply *out)
         if (named(a->v[i])) docs_command(named(a->v[i]), out);
 }
 
+#define LIST_PATTERN_MAX 256u /* bytes; the pattern is matched against every command's name */
+
 struct list {
     struct reply *out;
     struct bytes pattern, category;
@@ -246,6 +248,9 @@ static void command_list(const struct cmd_args *a, struct reply *out)
             reply_error(out, ERR_SYNTAX);
             return;
         }
+        if (l.by_pattern && a->v[4].size > LIST_PATTERN_MAX)
+            return reply_errorf(out, "ERR COMMAND LIST takes a pattern of at most %u bytes",
+                                LIST_PATTERN_MAX);
         l.pattern = l.category = a->v[4];
     }
     (void)each_below(NULL, list_each, &l);

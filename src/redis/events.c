@@ -38,7 +38,7 @@ static void publish(struct view *v, const char *space, struct bytes name, struct
     buf_printf(&channel, "__%s@%u__:", space, v->db);
     buf_append_bytes(&channel, name);
     if (v->notices.size < NOTICES_MAX &&
-        v->audience->count(v->audience, TOPIC_CHANNEL, buf_bytes(&channel)))
+        v->audience->count(v->audience, v, TOPIC_CHANNEL, buf_bytes(&channel)))
         notice_put(&v->notices, &(struct notice){TOPIC_CHANNEL, buf_bytes(&channel), message});
     buf_deinit(&channel);
 }

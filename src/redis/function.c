@@ -284,6 +284,7 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
 /* ---- looking ---- */
 
 struct listing {
+    struct view *view;
     struct reply *out;
     struct bytes pattern; /* data NULL: all */
     bool with_code, counting;
@@ -314,7 +315,8 @@ static bool list_row(void *ctx, struct bytes key, struct bytes value)
     ASSERT(sound);
     struct reader r = reader_of(lib.functions);
     uint64_t count = reader_varint(&r);
-    if (l->pattern.data && !bytes_glob(l->pattern, row_name(key), true)) return true;
+    if (l->pattern.data && !view_glob(l->view, l->pattern, row_name(key), true))
+        return !l->view->missed;
     l->libraries++;
     l->functions += count;
     if (l->counting) return true;
@@ -330,7 +332,7 @@ static bool list_row(void *ctx, struct bytes key, struct bytes value)
 
 static void list(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct listing l = {.out = out, .counting = true};
+    struct listing l = {.view = v, .out = out, .counting = true};
     for (uint32_t i = 2; i < a->count; i++) {
         if (!l.with_code && bytes_equal_nocase(a->v[i], "withcode")) {
             l.with_code = true;
@@ -346,7 +348,7 @@ static void list(struct view *v, const struct cmd_args *a, struct reply *out)
             return;
         }
     }
-    if (!script_rows(v, 'f', list_row, &l)) return;
+    if (!script_rows(v, 'f', list_row, &l) || v->missed) return;
     reply_array(out, l.libraries);
     l.counting = false;
     (void)script_rows(v, 'f', list_row, &l);

@@ -25,7 +25,7 @@ static void publish(struct view *v, uint8_t kind, const struct cmd_args *a, stru
     if (v->notices.size + a->v[1].size + a->v[2].size > NOTICES_MAX)
         return reply_error(out, "ERR one command, script or transaction publishes 16 MiB at most");
     notice_put(&v->notices, &(struct notice){kind, a->v[1], a->v[2]});
-    reply_i64(out, v->audience ? (int64_t)v->audience->count(v->audience, kind, a->v[1]) : 0);
+    reply_i64(out, v->audience ? (int64_t)v->audience->count(v->audience, v, kind, a->v[1]) : 0);
 }
 
 static void cmd_publish(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -22,9 +22,13 @@ struct notice {
     struct bytes channel, message;
 };
 
+#define AUDIENCE_STEPS_MAX 4000000 /* of base/glob.h */
+
 /* Who listens, as the node that evaluates knows it. */
 struct audience {
-    uint64_t (*count)(const struct audience *a, uint8_t kind, struct bytes channel);
+    /* Returns the number of subscribers of a channel, and charges the matching to the view. Once
+     * the view has used AUDIENCE_STEPS_MAX, the result is an estimate of at least 1. */
+    uint64_t (*count)(const struct audience *a, struct view *v, uint8_t kind, struct bytes channel);
 };
 
 void notice_put(struct buf *out, const struct notice *n);

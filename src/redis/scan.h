@@ -36,15 +36,15 @@ struct scan_options {
  * keys are. TYPE is for keys, NOVALUES for hashes. False: answered. */
 bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32_t at, uint8_t of,
                         struct reply *out);
-static inline bool scan_matches(const struct scan_options *s, struct bytes name)
-{
-    return !s->has_pattern || bytes_glob(s->pattern, name, false);
-}
-/* The same, and what it may cost at worst is counted. */
+/* Returns true if the name matches the pattern, if there is one. The worst case is charged to the
+ * view, which sends a long command to another thread. A view without such a bound, as that of a
+ * script, stays on the event loop and is metered instead. */
 static inline bool scan_finds(struct view *v, const struct scan_options *s, struct bytes name)
 {
-    return !s->has_pattern ||
-           (view_work(v, s->pattern.size * name.size) && bytes_glob(s->pattern, name, false));
+    if (!s->has_pattern) return true;
+    if (!view_work(v, s->pattern.size * name.size)) return false;
+    return v->work_max == UINT64_MAX ? view_glob(v, s->pattern, name, false)
+                                     : bytes_glob(s->pattern, name, false);
 }
 /* [cursor, [count items, written already into `items`]] */
 void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *items);

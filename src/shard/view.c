@@ -57,6 +57,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->refused = VIEW_ALLOWED;
     v->effects_max = SIZE_MAX;
     v->work = 0;
+    v->meters = (struct view_meters){0};
     v->hits = v->absent = v->expired = 0;
     v->work_max = UINT64_MAX;
     v->reply = NULL;
@@ -138,6 +139,13 @@ bool view_work(struct view *v, uint64_t ns)
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
     if (v->work > v->work_max) view_refuse(v, VIEW_LONG);
     return !v->missed;
+}
+
+bool view_glob(struct view *v, struct bytes pattern, struct bytes text, bool nocase)
+{
+    bool matches = glob_metered(&v->meters.glob, pattern, text, nocase);
+    if (v->meters.glob.exhausted) view_refuse(v, VIEW_PATTERN_TOO_COSTLY);
+    return matches;
 }
 
 bool view_reply_takes(struct view *v, const struct buf *out, size_t size)

@@ -22,6 +22,7 @@
 #define SYNOD_SHARD_VIEW_H
 
 #include "base/buf.h"
+#include "base/glob.h"
 #include "base/prng.h"
 
 enum view_result { VIEW_FOUND, VIEW_ABSENT, VIEW_MISS };
@@ -30,8 +31,9 @@ enum view_refusal {
     VIEW_ALLOWED,
     VIEW_EFFECTS_TOO_LARGE,
     VIEW_REPLY_TOO_LARGE,
-    VIEW_ANSWER_TOO_LARGE, /* to be kept for a token (redis/once.h) */
-    VIEW_FOREIGN,          /* a key outside [slot_lo, slot_hi), read or written */
+    VIEW_ANSWER_TOO_LARGE,   /* to be kept for a token (redis/once.h) */
+    VIEW_PATTERN_TOO_COSTLY, /* view_meters.glob is exhausted */
+    VIEW_FOREIGN,            /* a key outside [slot_lo, slot_hi), read or written */
     VIEW_LATER,  /* set by the shard: a split or its like is under way; again once it is applied */
     VIEW_SEALED, /* set by the shard: the group is about to be taken over by its left neighbour */
     VIEW_LONG,   /* it works for longer than work_max */
@@ -67,6 +69,12 @@ struct view_write { /* offsets into effects */
     bool deleted;
 };
 
+/* Work of one evaluation that must be bounded even when it cannot leave the event loop. */
+struct view_meters {
+    struct glob_meter glob; /* the patterns of its commands */
+    int64_t audience_steps; /* of matching its messages against subscriptions (redis/notice.h) */
+};
+
 struct view {
     struct view_source source;
     int64_t now_ms;
@@ -98,6 +106,7 @@ struct view {
     const struct made_ahead *taken; /* the same of effects that were made elsewhere */
     uint32_t hits, absent, expired; /* keys that were looked up: there, not there, just over */
     uint64_t work, work_max;        /* ns, or so, that it has taken; and may (view_begin: any) */
+    struct view_meters meters;      /* zero after view_begin */
     view_toucher *touch;            /* the runner's; NULL after view_begin: any key will do */
     void *touch_ctx;
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
@@ -144,7 +153,9 @@ void view_refuse_locked(struct view *v, struct bytes key, bool writes);
 /* Says that the command is about to compute for so long, beside what it reads. False: refused, or
  * it has missed already. */
 bool view_work(struct view *v, uint64_t ns);
-/* The same before it appends so many bytes at once to `out`, which may be the reply. */
+/* As glob_metered, with the view's meter. Refuses the view when that is exhausted. */
+bool view_glob(struct view *v, struct bytes pattern, struct bytes text, bool nocase);
+/* As view_work, before it appends so many bytes at once to `out`, which may be the reply. */
 bool view_reply_takes(struct view *v, const struct buf *out, size_t size);
 /* The same before so many things are gathered and sorted. */
 static inline bool view_sorts(struct view *v, uint64_t count)

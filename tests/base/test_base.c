@@ -2,6 +2,7 @@
 #include "test.h"
 #include "base/alarm.h"
 #include "base/buf.h"
+#include "base/glob.h"
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/prng.h"
@@ -66,6 +67,50 @@ TEST(globs_match_as_in_redis)
         assert_int_equal(bytes_glob(bytes_str(row[i].pattern), bytes_str(row[i].text), false),
                          row[i].match);
     assert_true(bytes_glob(BYTES("HeL*"), BYTES("hELlo"), true));
+}
+
+/* For patterns of letters, '?' and '*'. */
+static bool naive_glob(const char *pattern, const char *text)
+{
+    if (*pattern == '*')
+        return naive_glob(pattern + 1, text) || (*text && naive_glob(pattern, text + 1));
+    if (!*pattern || !*text) return *pattern == *text;
+    return (*pattern == '?' || *pattern == *text) && naive_glob(pattern + 1, text + 1);
+}
+
+TEST(a_glob_match_that_is_suspended_at_random_agrees_with_a_naive_one)
+{
+    struct prng r;
+    prng_init(&r, 1);
+    for (int round = 0; round < 50000; round++) {
+        char pattern[8] = "", text[10] = "";
+        for (size_t i = prng_below(&r, sizeof pattern); i--;)
+            pattern[i] = "ab?*"[prng_below(&r, 4)];
+        for (size_t i = prng_below(&r, sizeof text); i--;) text[i] = "ab"[prng_below(&r, 2)];
+        struct glob g = {0};
+        enum glob_result result = GLOB_SUSPENDED;
+        while (result == GLOB_SUSPENDED) {
+            int64_t steps = (int64_t)prng_below(&r, 4);
+            result = glob_run(&g, bytes_str(pattern), bytes_str(text), false, &steps);
+            assert_true(steps >= 0);
+        }
+        assert_int_equal(result == GLOB_MATCH, naive_glob(pattern, text));
+    }
+}
+
+TEST(a_glob_meter_is_exhausted_by_backtracking_and_not_by_ordinary_patterns)
+{
+    static char text[1 << 16];
+    struct glob_meter m = {0};
+    memset(text, 'a', sizeof text);
+    for (int i = 0; i < 200; i++)
+        assert_false(glob_metered(&m, BYTES("*:[0-9]*"), bytes_of(text, sizeof text), false));
+    assert_int_equal(m.excess, 0);
+    for (int i = 0; i < 200; i++)
+        assert_false(
+            glob_metered(&m, BYTES("*????????????????b"), bytes_of(text, sizeof text), false));
+    assert_true(m.exhausted);
+    assert_int_equal(m.excess, GLOB_EXCESS_MAX);
 }
 
 TEST(a_map_agrees_with_an_array_under_random_use)

@@ -375,7 +375,7 @@ void client_deafen(struct client *c, bool deaf)
 
 void client_say(struct client *c, const char *format, ...)
 {
-    char line[2000];
+    char line[64 << 10];
     va_list args;
     va_start(args, format);
     int size = vsnprintf(line, sizeof line - 2, format, args);

@@ -2,6 +2,8 @@ test('read_ahead', executable('test_read_ahead', 'test_read_ahead.c', include_di
   dependencies: [node_dep, cmocka], link_args: '-Wl,--wrap=space_pin_range'), suite: 'unit')
 test('job_wire', executable('test_job_wire', 'test_job_wire.c', include_directories: test_inc, dependencies: [node_dep, cmocka]),
   suite: 'unit')
+test('topics', executable('test_topics', 'test_topics.c', include_directories: test_inc, dependencies: [node_dep, cmocka]),
+  suite: 'unit')
 test('wire', executable('test_wire', 'test_wire.c', include_directories: test_inc, dependencies: [node_dep, cmocka]),
   suite: 'unit')
 test('node_bulk', executable('test_bulk', 'test_bulk.c', 'cluster.c', planted, include_directories: test_inc,

@@ -1,5 +1,6 @@
 /* Passwords of clients, and the secret of nodes. */
 #include "cluster.h"
+#include "base/glob.h"
 #include "node/wire/proof.h"
 #include "node/wire/wire.h"
 
@@ -150,6 +151,39 @@ TEST(log_lines_of_scripts_are_quoted_and_rate_limited)
     cluster_run(&c, 1000);
     client_says(k, "EVAL \"redis.log(3, 'later')\" 0", "$-1\r\n");
     expect_script_lines("script output: \"later\" (900 earlier lines dropped)\n", 1);
+    cluster_deinit(&c);
+}
+
+TEST(costly_patterns_are_refused_where_they_would_block_the_event_loop)
+{
+    static const char costly[] = "-" GLOB_TOO_COSTLY "\r\n";
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 1, 2, 1);
+    struct client *k = client_open(&c, 0), *subscriber = client_open(&c, 0);
+    client_say(subscriber, "SUBSCRIBE %060000d", 0);
+    (void)client_reply(subscriber, &reply);
+    client_say(k, "PUBSUB CHANNELS *%0200dx", 0), client_expect(k, costly);
+
+    client_say(k, "SADD s %060000d", 0), client_expect(k, ":1\r\n");
+    client_say(k, "SSCAN s 0 MATCH *%0200dx", 0); /* runs on another thread */
+    client_expect(k, "*2\r\n$1\r\n0\r\n*0\r\n");
+    client_say(k,
+               "EVAL \"redis.call('set', 'a', 1) redis.pcall('sscan', 's', 0, 'match', ARGV[1])\" "
+               "1 s *%0200dx",
+               0);
+    client_expect(k, costly);
+    client_says(k, "EXISTS a", ":0\r\n");
+
+    client_say(k, "FUNCTION LOAD \"#!lua name=%0250d\\nredis.register_function('f', type)\"", 0);
+    assert_true(bytes_begins(client_reply(k, &reply), "$250"));
+    client_say(k, "FUNCTION LIST LIBRARYNAME *[%060000d]x", 0), client_expect(k, costly);
+
+    client_say(k, "COMMAND LIST FILTERBY PATTERN %0257d", 0);
+    assert_true(bytes_begins(client_reply(k, &reply), "-ERR COMMAND LIST takes"));
+    client_say(k, "CONFIG GET %05000d %05000d", 0, 0);
+    assert_true(bytes_begins(client_reply(k, &reply), "-ERR CONFIG GET takes"));
+    buf_deinit(&reply);
     cluster_deinit(&c);
 }
 

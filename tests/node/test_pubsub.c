@@ -215,4 +215,31 @@ TEST(whatever_dies_or_is_cut_nothing_comes_twice_or_late_and_afterwards_all_come
     cluster_deinit(&c);
 }
 
+/* Its pattern takes 18 million steps to match against a channel of 60,000 zeros. */
+static struct client *slow_subscriber(struct cluster *c, uint32_t node)
+{
+    struct buf reply = {0};
+    struct client *k = client_open(c, node);
+    client_say(k, "PSUBSCRIBE *%0300dx", 0);
+    (void)client_reply(k, &reply);
+    buf_deinit(&reply);
+    return k;
+}
+
+TEST(a_long_match_loses_no_message_and_keeps_their_order)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, 1, 3);
+    struct client *slow = slow_subscriber(&c, 1), *k = client_open(&c, 0);
+    client_says(slow, "SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:2\r\n");
+    client_say(k, "PUBLISH %060000dx m", 0);
+    client_says(k, "PUBLISH c a", ":1\r\n:1\r\n");
+    assert_true(
+        bytes_glob(BYTES("*pmessage*0x\r\n$1\r\nm\r\n"), client_reply(slow, &reply), false));
+    client_expect(slow, MESSAGE("a"));
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

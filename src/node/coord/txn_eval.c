@@ -317,6 +317,7 @@ void transaction_equip(struct transaction *t, struct view *v)
     v->now_ms = t->now_ms;
     v->effects_max = WRITES_MAX;
     v->work = 0;
+    v->meters = (struct view_meters){0};
     v->work_max = UINT64_MAX;
     v->reply = &t->reply;
     v->reply_max = REPLY_MAX;

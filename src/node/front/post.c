@@ -14,7 +14,7 @@
 #include "base/mem.h"
 
 #define FRAME_BYTES (32u << 10)
-#define TURN_NS     (2 * MS)    /* of handing notices to subscribers */
+#define TURN_STEPS  2000000     /* (base/glob.h) of routing notices, and again of delivering them */
 #define LAG_BYTES   (4u << 20)  /* wait here, or for a peer: then publishers do */
 #define QUEUE_MAX   (64u << 20) /* ... and then notices are dropped */
 #define MEET_WITHIN (1000 * MS) /* of its start a node has met all that live */
@@ -93,10 +93,12 @@ static void add_nodes(void *ctx, struct topic *t)
     for (uint16_t i = 1; i < t->nodes; i++) *nodes |= (uint64_t)(t->at[i] > 0) << i;
 }
 
-static void route(struct node *n, const struct notice *notice)
+/* When the turn's steps are used up, every node gets the notice and matches it at its own pace. */
+static void route(struct node *n, const struct notice *notice, int64_t *steps)
 {
     uint64_t nodes = 0;
-    (void)topics_for(n->post, notice->kind, notice->channel, add_nodes, &nodes);
+    if (!topics_search(n->post, &(struct topic_search){0}, notice, steps, add_nodes, &nodes))
+        nodes = UINT64_MAX;
     if (nodes & 1) enqueue(n->post, notice);
     for (uint16_t i = 1; i <= n->node_max; i++) {
         struct peer *p = peer_at(n, i);
@@ -186,7 +188,7 @@ void post_peer_lost(struct peer *p)
 struct delivery {
     struct notice notice;
     struct buf text;
-    uint64_t ns; /* roughly, so far */
+    int64_t steps; /* left in this turn */
 };
 
 static void deliver_to(void *ctx, struct topic *t)
@@ -206,19 +208,18 @@ static void deliver_to(void *ctx, struct topic *t)
         d->text.data[0] = c->version == 3 ? '>' : '*'; /* all else is alike */
         if (!c->ticket || events_may_hear(c->user, &d->notice)) client_give(c, buf_bytes(&d->text));
     }
-    d->ns += t->here * (20 + d->text.size / 8);
+    d->steps -= (int64_t)(t->here * (20 + d->text.size / 8));
 }
 
 static void deliver(struct post *post)
 {
     struct reader r =
         reader_of(bytes_of(post->queue.data + post->queue_at, post->queue.size - post->queue_at));
-    struct delivery d = {0};
-    uint64_t ns = 0;
-    while (ns + d.ns < TURN_NS && notice_next(&r, &d.notice))
-        ns += topics_for(post, d.notice.kind, d.notice.channel, deliver_to, &d);
+    struct delivery d = {.steps = TURN_STEPS};
+    while (d.steps > 0 && notice_next(&r, &d.notice) &&
+           topics_search(post, &post->delivery, &d.notice, &d.steps, deliver_to, &d))
+        post->queue_at = post->queue.size - reader_left(&r);
     buf_deinit(&d.text);
-    post->queue_at = post->queue.size - reader_left(&r);
     buf_drop_taken(&post->queue, &post->queue_at);
 }
 
@@ -318,8 +319,9 @@ bool post_turn(struct node *n)
     struct post *post = n->post;
     struct notice notice;
     if (n->notices.size) {
+        int64_t steps = TURN_STEPS;
         for (struct reader r = reader_of(buf_bytes(&n->notices)); notice_next(&r, &notice);)
-            if (notice.kind != NOTICE_READ) route(n, &notice);
+            if (notice.kind != NOTICE_READ) route(n, &notice, &steps);
         buf_deinit(&n->notices);
     }
     if (post->queue.size) {
@@ -346,11 +348,16 @@ static void add_subscribers(void *ctx, struct topic *t)
     *(uint64_t *)ctx += t->here + t->elsewhere;
 }
 
-static uint64_t audience_count(const struct audience *a, uint8_t kind, struct bytes channel)
+static uint64_t audience_count(const struct audience *a, struct view *v, uint8_t kind,
+                               struct bytes channel)
 {
     uint64_t count = 0;
-    (void)topics_for((const struct post *)a, kind, channel, add_subscribers, &count);
-    return count;
+    int64_t before = AUDIENCE_STEPS_MAX - v->meters.audience_steps, steps = before;
+    bool exact = topics_search((const struct post *)a, &(struct topic_search){0},
+                               &(struct notice){kind, channel}, &steps, add_subscribers, &count);
+    v->meters.audience_steps += before - steps;
+    v->work += (uint64_t)(before - steps);
+    return exact || count ? count : 1;
 }
 
 void post_init(struct node *n)

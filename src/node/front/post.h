@@ -40,6 +40,12 @@ struct listener {
     uint32_t count[TOPIC_KINDS];
 };
 
+/* The position of a search for the topics of one notice (topics_search). Zero it before use. */
+struct topic_search {
+    const struct list *next; /* in post->topics[TOPIC_PATTERN]; NULL: the search has not begun */
+    struct glob glob;        /* of that pattern */
+};
+
 struct post_peer {
     uint64_t up_since; /* of the connection on which it was told all; 0: none */
     uint64_t knows;    /* the last round of mine, as it says */
@@ -64,15 +70,18 @@ struct post {
     struct post_peer peer[NODE_NODES_MAX + 1];
     struct buf queue; /* notices for subscribers here, from queue_at on */
     size_t queue_at;
-    bool lags;        /* much waits in it */
-    uint64_t dropped; /* notices, for want of room */
+    struct topic_search delivery; /* of the notice at queue_at; may span many turns */
+    bool lags;                    /* much waits in it */
+    uint64_t dropped;             /* notices, for want of room */
 };
 
 /* ---- topics.c ---- */
 struct topic *topic_find(const struct post *p, uint8_t kind, struct bytes name); /* NULL: none */
-/* Visits those that a notice on this channel is for. Returns roughly the ns that it took. */
-uint64_t topics_for(const struct post *p, uint8_t kind, struct bytes channel,
-                    void (*each)(void *ctx, struct topic *t), void *ctx);
+/* Visits the topics that a notice on this channel is for, and subtracts the work from *steps (see
+ * base/glob.h); `each` may subtract its own. Returns false if the steps ran out first. Only
+ * post->delivery survives the removal of topics, so no other search may be continued later. */
+bool topics_search(const struct post *p, struct topic_search *s, const struct notice *notice,
+                   int64_t *steps, void (*each)(void *ctx, struct topic *t), void *ctx);
 void topic_count_at(struct post *p, uint8_t kind, struct bytes name, uint16_t node, uint32_t count);
 void topic_settle(struct post *p, struct topic *t); /* it goes, if nobody needs it */
 void listener_add(struct client *c, uint8_t kind, struct bytes name);

@@ -72,14 +72,20 @@ static void topics(struct local *l)
     const struct list *all = &l->n->post->topics[l->row->what];
     size_t count = 0, before = l->out->out->size;
     bool named = l->row->what != TOPIC_PATTERN;
+    struct glob_meter meter = {0};
     if (l->a->count > 3 || (l->a->count == 3 && l->a->v[2].size > PATTERN_MAX))
         return reply_errorf(l->out, "ERR one pattern at most, of %u bytes", PATTERN_MAX);
     for (struct list *at = all->next; at != all; at = at->next) {
         const struct topic *t = LIST_OF(at, struct topic, link);
-        if (!subscribers(l, t) || (l->a->count == 3 && !bytes_glob(l->a->v[2], t->name, false)))
+        if (!subscribers(l, t) ||
+            (l->a->count == 3 && !glob_metered(&meter, l->a->v[2], t->name, false)))
             continue;
         count++;
         if (named) reply_bulk(l->out, t->name);
+    }
+    if (meter.exhausted) {
+        l->out->out->size = before;
+        return reply_error(l->out, GLOB_TOO_COSTLY);
     }
     size_t head = l->out->out->size;
     named ? reply_array(l->out, count) : reply_i64(l->out, (int64_t)count);

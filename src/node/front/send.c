@@ -77,6 +77,7 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     view_begin(v, &(struct view_source){0}, 0, 0, 0, 0, 0);
     v->audience = c->node->audience;
     cmd->fn(v, a, &(struct reply){&r->reply, r->version});
+    slice_spend(c->node, v->work, 0);
     request_notices(r, buf_bytes(&v->notices));
     request_done(r);
 }

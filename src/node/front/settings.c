@@ -374,6 +374,8 @@ void settings_deinit(struct node *n)
     mem_free(n->kept);
 }
 
+#define GET_PATTERNS_MAX 8192u /* bytes; each pattern is matched against every setting's name */
+
 static bool setting_wanted(const struct local *l, const char *name)
 {
     for (uint32_t i = 2; i < l->a->count; i++)
@@ -412,7 +414,11 @@ static bool outer_set(struct local *l)
 
 static void local_config_get(struct local *l)
 {
-    size_t count = 0;
+    size_t count = 0, pattern_bytes = 0;
+    for (uint32_t i = 2; i < l->a->count; i++) pattern_bytes += l->a->v[i].size + 1;
+    if (pattern_bytes > GET_PATTERNS_MAX)
+        return reply_errorf(l->out, "ERR CONFIG GET takes patterns of at most %u bytes together",
+                            GET_PATTERNS_MAX);
     for (size_t i = 0; outer_name(l->n, i); i++) count += setting_wanted(l, outer_name(l->n, i));
     for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_wanted(l, settings[i].name);
     for (size_t i = 0; i < KEPT_COUNT; i++) count += setting_wanted(l, kept[i].name);

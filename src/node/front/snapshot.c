@@ -267,6 +267,7 @@ struct scan {
     struct snapshot_stream *stream;
     struct budget_work job;
     struct scan_options options;
+    struct glob_meter meter;
     bool values, dumps, part; /* part: of the value of one key */
     struct dump_part of_value;
     bool lists; /* no keys, but the databases that have some: */
@@ -291,8 +292,9 @@ void snapshots_free(struct node *n)
 
 static bool scan_wants(void *ctx, struct bytes key, uint8_t type)
 {
-    const struct scan *s = ctx;
-    return (!s->options.has_type || s->options.type == type) && scan_matches(&s->options, key);
+    struct scan *s = ctx;
+    if (s->options.has_type && s->options.type != type) return false;
+    return !s->options.has_pattern || glob_metered(&s->meter, s->options.pattern, key, false);
 }
 
 static void scan_run(void *ctx)
@@ -404,6 +406,8 @@ static void scan_done(void *ctx)
     s->node->stats.refused_memory += s->job.starved;
     if (s->job.starved)
         reply_error(&out, TEXT_MEMORY);
+    else if (s->meter.exhausted)
+        reply_error(&out, GLOB_TOO_COSTLY);
     else if (s->result == SNAPSHOT_PIECE || s->result == SNAPSHOT_END)
         put_records(s, &out);
     else if (s->result == SNAPSHOT_E_TOO_LARGE)

@@ -3,6 +3,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
+#define LOOKUP_STEPS  50 /* the cost of finding a channel by name */
+#define PATTERN_STEPS 10 /* the cost of a pattern, apart from matching it */
+
 struct topic *topic_find(const struct post *p, uint8_t kind, struct bytes name)
 {
     struct topic *t = map_get(&p->by_name, hash64(name, p->seed));
@@ -35,6 +38,7 @@ void topic_settle(struct post *p, struct topic *t)
     while (*at != t) at = &(*at)->same;
     *at = t->same;
     if (first) map_put(&p->by_name, hash, first);
+    if (p->delivery.next == &t->link) p->delivery = (struct topic_search){t->link.next};
     list_remove(&t->link);
     mem_free(t->at);
     mem_free(t);
@@ -50,19 +54,26 @@ void topic_count_at(struct post *p, uint8_t kind, struct bytes name, uint16_t no
     topic_settle(p, t);
 }
 
-uint64_t topics_for(const struct post *p, uint8_t kind, struct bytes channel,
-                    void (*each)(void *ctx, struct topic *t), void *ctx)
+bool topics_search(const struct post *p, struct topic_search *s, const struct notice *notice,
+                   int64_t *steps, void (*each)(void *ctx, struct topic *t), void *ctx)
 {
     const struct list *patterns = &p->topics[TOPIC_PATTERN];
-    struct topic *t = topic_find(p, kind, channel);
-    uint64_t ns = 50;
-    if (t) each(ctx, t);
-    for (struct list *l = patterns->next; kind == TOPIC_CHANNEL && l != patterns; l = l->next) {
-        t = LIST_OF(l, struct topic, link);
-        ns += 10 + t->name.size + channel.size;
-        if (bytes_glob(t->name, channel, false)) each(ctx, t);
+    if (!s->next) {
+        struct topic *t = topic_find(p, notice->kind, notice->channel);
+        if (t) each(ctx, t);
+        *steps -= LOOKUP_STEPS;
+        s->next = notice->kind == TOPIC_CHANNEL ? patterns->next : patterns;
     }
-    return ns;
+    while (s->next != patterns) {
+        struct topic *t = LIST_OF(s->next, struct topic, link);
+        enum glob_result result = glob_run(&s->glob, t->name, notice->channel, false, steps);
+        if (result == GLOB_SUSPENDED) return false;
+        if (result == GLOB_MATCH) each(ctx, t);
+        *steps -= PATTERN_STEPS;
+        *s = (struct topic_search){s->next->next};
+    }
+    *s = (struct topic_search){0};
+    return true;
 }
 
 /* ---- of this node's clients ---- */

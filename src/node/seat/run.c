@@ -31,9 +31,10 @@ uint64_t seat_work_max(const struct node *n, const struct command *cmd, const st
     return may ? n->config.write_ns : UINT64_MAX;
 }
 
-static uint64_t somebody(const struct audience *a, uint8_t kind, struct bytes channel)
+static uint64_t somebody(const struct audience *a, struct view *v, uint8_t kind,
+                         struct bytes channel)
 {
-    (void)a, (void)kind, (void)channel;
+    (void)a, (void)v, (void)kind, (void)channel;
     return 1;
 }
 
@@ -159,6 +160,8 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
     else if (v->refused == VIEW_NO_OBJIDS)
         reply_error(out, "ERR the group has used all its object ids and cannot create large "
                          "values; nothing was changed. Export the data to a new cluster");
+    else if (v->refused == VIEW_PATTERN_TOO_COSTLY)
+        reply_error(out, GLOB_TOO_COSTLY);
     else if (v->refused == VIEW_LATER)
         reply_error(out, "TRYAGAIN the group is being split");
     else if (v->refused == VIEW_SEALED)

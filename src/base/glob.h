@@ -1,0 +1,37 @@
+/* Glob matching (see bytes_glob) with bounded work, for patterns that clients choose. A match is
+ * not recursive and allocates nothing, but may take pattern.size * text.size steps. A step examines
+ * one byte of the pattern and takes one to three nanoseconds. Pure. */
+#ifndef SYNOD_BASE_GLOB_H
+#define SYNOD_BASE_GLOB_H
+
+#include "base/bytes.h"
+
+/* The position of a match that can be suspended. Zero it before the first call of glob_run. */
+struct glob {
+    size_t pattern_at, text_at;
+    size_t star_end;  /* in the pattern, after the last '*' so far; 0: none */
+    size_t star_text; /* in the text, where the bytes that this '*' covers end */
+};
+
+enum glob_result { GLOB_MISMATCH, GLOB_MATCH, GLOB_SUSPENDED };
+
+/* Continues a match while *steps is positive and subtracts the steps taken, which may exceed *steps
+ * by the length of one [class]. After GLOB_SUSPENDED, call it again with the same pattern and text.
+ */
+enum glob_result glob_run(struct glob *g, struct bytes pattern, struct bytes text, bool nocase,
+                          int64_t *steps);
+
+/* Bounds all matches of one command. Work that is linear in the text is free, so ordinary patterns
+ * never exhaust the meter; the rest shares GLOB_EXCESS_MAX steps. Zero it before use. */
+struct glob_meter {
+    int64_t excess;
+    bool exhausted;
+};
+
+#define GLOB_EXCESS_MAX 8000000
+#define GLOB_TOO_COSTLY "ERR matching the pattern takes too long; use a simpler pattern"
+
+/* As bytes_glob. Returns false once m->exhausted is set; the command must then fail. */
+bool glob_metered(struct glob_meter *m, struct bytes pattern, struct bytes text, bool nocase);
+
+#endif
