@@ -153,8 +153,9 @@ static bool add(void *ctx, struct bytes code)
     else if (!a->v->scripts)
         buf_append_bytes(&a->error, BYTES("ERR scripts are not run here"));
     else if (script_head_of_library(code, &head, &a->error) && is_free(a, head.name) &&
-             a->v->scripts->describes(a->v->scripts, code, &functions, &a->error))
+             a->v->scripts->describes(a->v->scripts, a->v, code, &functions, &a->error))
         check_new(a, code, head.name, buf_bytes(&functions));
+    a->missed |= a->v->missed;
     bool fine = !a->missed && !a->error.size;
     if (fine) {
         buf_blob(&row, code);

@@ -43,13 +43,14 @@ struct script_call {
 };
 
 /* What runs code. compiles, describes: false: `error` is the text of an error, its prefix included.
- * describes: appends to `functions` what a library registers, as in its row. */
+ * describes: appends to `functions` what a library registers, as in its row. run and describes
+ * refuse the view, without an error text, once the evaluation has spent too long in Lua. */
 struct script_runner {
     void (*run)(struct script_runner *r, struct view *v, const struct script_call *call,
                 struct reply *out);
     bool (*compiles)(struct script_runner *r, struct bytes code, struct buf *error);
-    bool (*describes)(struct script_runner *r, struct bytes code, struct buf *functions,
-                      struct buf *error);
+    bool (*describes)(struct script_runner *r, struct view *v, struct bytes code,
+                      struct buf *functions, struct buf *error);
 };
 
 /* The first line "#!engine option=value ...", and what follows it from its line feed on. */

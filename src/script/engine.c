@@ -10,6 +10,9 @@
 #define CALM        (8u << 20) /* bytes of garbage that a run may leave */
 #define ERR_NO_LUA  "ERR the Lua library of this node makes no state; scripts are not run here"
 
+#define SHARED_TIME_LIMITS 2  /* times limits.time_ns, for all the code of one evaluation */
+#define FREE_NS_PER_BYTE   32 /* of code; this much of a run is not charged to the evaluation */
+
 /* ---- memory ---- */
 
 /* One instruction may take as long as a value is large. */
@@ -157,6 +160,29 @@ static void run_end(struct script_engine *e)
     }
     if (e->reply.capacity > CALM) buf_deinit(&e->reply);
     if (e->text.capacity > CALM) buf_deinit(&e->text);
+}
+
+/* ---- the time that the scripts of one EXEC, or the libraries of one FUNCTION RESTORE, share ----
+ */
+
+/* Returns false, and refuses the view, if no further code may start in this evaluation. */
+static bool shared_time_left(const struct script_engine *e, struct view *v)
+{
+    if (v->meters.script_ns <= SHARED_TIME_LIMITS * e->limits.time_ns) return true;
+    view_refuse(v, VIEW_SCRIPTS_TOO_LONG);
+    return false;
+}
+
+/* Charges the run that has just ended. Instructions count as well as the clock, which stands still
+ * in the simulator. The free part grows with the code, whose total size a request bounds, so that
+ * job libraries can still send thousands of short calls of a long script in one EXEC. */
+static void shared_time_charge(const struct script_engine *e, struct view *v, struct bytes code)
+{
+    uint64_t ns = e->steps * (SCRIPT_TIME_NS / 1000) / (SCRIPT_STEPS / 1000);
+    uint64_t elapsed_ns = e->host.now ? e->host.now(e->host.ctx) - e->began : 0;
+    uint64_t free_ns = FREE_NS_PER_BYTE * code.size;
+    if (elapsed_ns > ns) ns = elapsed_ns;
+    if (ns > free_ns) v->meters.script_ns += ns - free_ns;
 }
 
 /* ---- errors ---- */
@@ -310,6 +336,7 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
         reply_error(out, ERR_NO_LUA);
         return;
     }
+    if (!shared_time_left(e, v)) return;
     e->view = v, e->call = call, e->out = out;
     e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
     e->read_only = call->read_only;
@@ -318,6 +345,7 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
     ASSERT(e->ending != END_VIEW || v->missed);
     if (!fine && !v->missed) run_failed(e, mark, before);
     run_end(e);
+    shared_time_charge(e, v, call->code);
     e->view = NULL, e->call = NULL, e->out = NULL;
 }
 
@@ -340,12 +368,22 @@ static bool engine_compiles(struct script_runner *r, struct bytes code, struct b
     return fine;
 }
 
+static bool engine_describes(struct script_runner *r, struct view *v, struct bytes code,
+                             struct buf *functions, struct buf *error)
+{
+    struct script_engine *e = (struct script_engine *)r;
+    if (!shared_time_left(e, v)) return false;
+    bool fine = library_describe(r, code, functions, error);
+    if (fine) shared_time_charge(e, v, code);
+    return fine;
+}
+
 /* ---- making and ending ---- */
 
 struct script_engine *script_engine_new(const struct script_host *host)
 {
     struct script_engine *e = mem_zalloc(sizeof *e);
-    e->runner = (struct script_runner){engine_run, engine_compiles, library_describe};
+    e->runner = (struct script_runner){engine_run, engine_compiles, engine_describes};
     e->host = *host;
     e->limits = (struct script_limits){SCRIPT_TIME_NS, SCRIPT_STEPS, SCRIPT_MEMORY, SCRIPT_CACHE,
                                        SCRIPT_COUNT};

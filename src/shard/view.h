@@ -33,6 +33,7 @@ enum view_refusal {
     VIEW_REPLY_TOO_LARGE,
     VIEW_ANSWER_TOO_LARGE,   /* to be kept for a token (redis/once.h) */
     VIEW_PATTERN_TOO_COSTLY, /* view_meters.glob is exhausted */
+    VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns is beyond its limit */
     VIEW_FOREIGN,            /* a key outside [slot_lo, slot_hi), read or written */
     VIEW_LATER,  /* set by the shard: a split or its like is under way; again once it is applied */
     VIEW_SEALED, /* set by the shard: the group is about to be taken over by its left neighbour */
@@ -72,6 +73,7 @@ struct view_write { /* offsets into effects */
 /* Work of one evaluation that must be bounded even when it cannot leave the event loop. */
 struct view_meters {
     struct glob_meter glob; /* the patterns of its commands */
+    uint64_t script_ns;     /* charged for the Lua code that it has run (script/engine.c) */
     int64_t audience_steps; /* of matching its messages against subscriptions (redis/notice.h) */
 };
 

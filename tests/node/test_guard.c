@@ -187,4 +187,44 @@ TEST(costly_patterns_are_refused_where_they_would_block_the_event_loop)
     cluster_deinit(&c);
 }
 
+#define SCRIPTS_TOO_LONG "-ERR the scripts of this command together"
+
+/* Runs an EXEC of `count` scripts that each take 0.5 ms by their instructions, and increment two
+ * keys. Each has a comment of `padding` bytes. Returns the reply. */
+static struct bytes exec_scripts(struct client *k, const char *keys, int count, int padding,
+                                 struct buf *reply)
+{
+    client_says(k, "MULTI", "+OK\r\n");
+    for (int i = 0; i < count; i++) {
+        client_say(k,
+                   "EVAL \"for i = 1, 200000 do end redis.call('incr', KEYS[1]) redis.call('incr', "
+                   "KEYS[2]) --%0*d\" 2 %s",
+                   padding, 0, keys);
+        client_expect(k, QUEUED);
+    }
+    client_say(k, "EXEC");
+    return client_reply(k, reply);
+}
+
+TEST(the_scripts_of_one_exec_share_a_time_limit)
+{
+    static const char *const keys[] = {"a {a}2", "a b"}; /* one group, two groups */
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "CONFIG SET lua-time-limit 2", "+OK\r\n");
+    for (size_t i = 0; i < 2; i++) {
+        assert_true(bytes_begins(exec_scripts(k, keys[i], 20, 1, &reply), SCRIPTS_TOO_LONG));
+        client_says(k, "EXISTS a", ":0\r\n");
+        assert_true(bytes_begins(exec_scripts(k, keys[i], 4, 1, &reply), "*4\r\n"));
+        assert_true(bytes_begins(exec_scripts(k, keys[i], 20, 16000, &reply), "*20\r\n"));
+        client_says(k, "GETDEL a", "$2\r\n24\r\n");
+    }
+    client_says(k, "BEGIN", "+OK\r\n"); /* each of its commands is evaluated separately */
+    for (int i = 0; i < 20; i++) client_says(k, "EVAL \"for i = 1, 200000 do end\" 1 a", "$-1\r\n");
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

@@ -162,6 +162,9 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
                          "values; nothing was changed. Export the data to a new cluster");
     else if (v->refused == VIEW_PATTERN_TOO_COSTLY)
         reply_error(out, GLOB_TOO_COSTLY);
+    else if (v->refused == VIEW_SCRIPTS_TOO_LONG)
+        reply_error(out, "ERR the scripts of this command together ran for too long; nothing was "
+                         "changed. Send fewer at once, or raise lua-time-limit (CONFIG SET)");
     else if (v->refused == VIEW_LATER)
         reply_error(out, "TRYAGAIN the group is being split");
     else if (v->refused == VIEW_SEALED)
