@@ -4,6 +4,8 @@
 #include "redis/script.h"
 #include "redis/types.h"
 
+#include <stdlib.h>
+
 /* ---- a row ---- */
 
 bool script_library_get(struct bytes row, struct script_library *l)
@@ -42,55 +44,62 @@ static struct bytes row_name(struct bytes key)
 
 enum policy { APPEND, REPLACE, FLUSH };
 
-/* What a command is about to do: libraries that come, and of which each is checked against those
- * that stay. */
+#define FUNCTIONS_TOTAL_MAX 100000u /* in all libraries; every node sorts them after each change   \
+                                     */
+
+#define ERR_ARITY "ERR unknown subcommand or wrong number of arguments for '%s'. Try FUNCTION HELP."
+
+/* The state of a FUNCTION LOAD or RESTORE. The new libraries are collected first, and then checked
+ * against each other and against the stored ones in one pass. */
 struct adding {
     struct view *v;
     enum policy policy;
     struct buf error;
     bool missed, restores;
     struct script_counts counts;
-    struct buf rows; /* blobs: name, row; of those that come */
+    struct buf rows;                          /* blobs: name, row; of the new libraries */
+    uint64_t bytes, functions;                /* of the libraries that were counted so far */
+    struct buf library_names, function_names; /* of the new libraries: sorted struct name_entry */
 };
 
-struct clash {
-    struct bytes name, functions; /* of the one that comes; functions behind their count */
-    struct bytes old;             /* the row with its name */
-    struct buf *error;
+struct name_entry {
+    struct bytes name;
+    const uint8_t *library; /* identifies the library: its place in adding.rows */
 };
 
-static bool has_function(struct bytes functions, struct bytes name)
+static int compare_library_names(const void *a, const void *b)
 {
-    struct script_function f;
-    struct reader r = reader_of(functions);
-    for (uint64_t n = reader_varint(&r); n && script_function_get(&r, &f); n--)
-        if (bytes_compare_nocase(f.name, name) == 0) return true;
-    return false;
+    return bytes_compare(((const struct name_entry *)a)->name,
+                         ((const struct name_entry *)b)->name);
 }
 
-/* Does another library have one of its functions? */
-static bool clash_row(void *ctx, struct bytes key, struct bytes value)
+static int compare_function_names(const void *a, const void *b)
 {
-    struct clash *c = ctx;
-    struct script_library other;
-    struct script_function f;
-    bool sound = script_library_get(value, &other);
-    ASSERT(sound);
-    if (bytes_equal(row_name(key), c->name)) {
-        c->old = value;
-        return true;
-    }
-    struct reader r = reader_of(c->functions);
-    for (uint64_t n = reader_varint(&r); n && script_function_get(&r, &f); n--) {
-        if (!has_function(other.functions, f.name)) continue;
-        buf_printf(c->error, "ERR Function %.*s already exists", (int)f.name.size,
-                   (const char *)f.name.data);
-        return false;
-    }
-    return true;
+    return bytes_compare_nocase(((const struct name_entry *)a)->name,
+                                ((const struct name_entry *)b)->name);
 }
 
-#define ERR_ARITY "ERR unknown subcommand or wrong number of arguments for '%s'. Try FUNCTION HELP."
+typedef int name_comparison(const void *a, const void *b);
+
+/* Sorts the entries. Returns one whose name occurs in two libraries, or NULL. */
+static const struct name_entry *names_sort(struct buf *names, name_comparison *compare)
+{
+    struct name_entry *entry = (void *)names->data;
+    size_t count = names->size / sizeof *entry;
+    if (count) qsort(entry, count, sizeof *entry, compare);
+    for (size_t i = 1; i < count; i++)
+        if (entry[i].library != entry[i - 1].library && compare(&entry[i], &entry[i - 1]) == 0)
+            return &entry[i];
+    return NULL;
+}
+
+/* `names` is sorted and not empty. */
+static const struct name_entry *names_find(const struct buf *names, struct bytes name,
+                                           name_comparison *compare)
+{
+    struct name_entry key = {name};
+    return bsearch(&key, names->data, names->size / sizeof key, sizeof key, compare);
+}
 
 static void put_exists(struct adding *a, struct bytes name)
 {
@@ -100,33 +109,78 @@ static void put_exists(struct adding *a, struct bytes name)
                (int)name.size, (const char *)name.data);
 }
 
-/* Those that come may clash with each other, too. */
-static void clash_new(struct adding *a, struct clash *c)
+static void put_function_exists(struct adding *a, struct bytes name)
 {
-    struct reader r = reader_of(buf_bytes(&a->rows));
-    while (reader_left(&r) && !c->error->size) {
-        struct buf key = {0};
-        script_row_key(&key, 'f', reader_blob(&r));
-        struct bytes before = c->old;
-        (void)clash_row(c, buf_bytes(&key), reader_blob(&r));
-        if (c->old.data != before.data) put_exists(a, c->name);
-        buf_deinit(&key);
-    }
+    buf_printf(&a->error, "ERR Function %.*s already exists", (int)name.size,
+               (const char *)name.data);
 }
 
-static void check_new(struct adding *a, struct bytes code, struct bytes name,
-                      struct bytes functions)
+/* Returns a reader of the functions in a library's row, and their number in *count. */
+static struct reader functions_of(struct bytes row, uint64_t *count)
 {
-    struct clash c = {name, functions, {0}, &a->error};
-    clash_new(a, &c);
-    if (a->error.size) return;
-    if (a->policy != FLUSH) a->missed = !script_rows(a->v, 'f', clash_row, &c);
-    if (a->missed || a->error.size) return;
-    uint64_t old = c.old.size;
-    a->counts.libraries += code.size + functions.size - (old < a->counts.libraries ? old : 0);
-    if (a->counts.libraries > SCRIPT_ROWS_MAX)
+    struct script_library library;
+    bool sound = script_library_get(row, &library);
+    ASSERT(sound);
+    struct reader r = reader_of(library.functions);
+    *count = reader_varint(&r);
+    return r;
+}
+
+/* Adds a library to the totals. Returns false, with an error, if they exceed a limit. */
+static bool count_library(struct adding *a, struct bytes row)
+{
+    uint64_t count;
+    (void)functions_of(row, &count);
+    a->bytes += row.size;
+    a->functions += count;
+    if (a->bytes > SCRIPT_ROWS_MAX)
         buf_printf(&a->error, "ERR libraries have at most %u MiB together: FUNCTION DELETE some",
                    SCRIPT_ROWS_MAX >> 20);
+    else if (a->functions > FUNCTIONS_TOTAL_MAX)
+        buf_printf(&a->error,
+                   "ERR libraries have at most %u functions together: FUNCTION DELETE some",
+                   FUNCTIONS_TOTAL_MAX);
+    return !a->error.size;
+}
+
+/* Checks a stored library against the new ones, unless one of them replaces it. */
+static bool check_stored(void *ctx, struct bytes key, struct bytes row)
+{
+    struct adding *a = ctx;
+    struct script_function f;
+    uint64_t count;
+    if (names_find(&a->library_names, row_name(key), compare_library_names)) return true;
+    for (struct reader r = functions_of(row, &count); count && script_function_get(&r, &f);
+         count--) {
+        const struct name_entry *same =
+            names_find(&a->function_names, f.name, compare_function_names);
+        if (same) return put_function_exists(a, same->name), false;
+    }
+    return count_library(a, row);
+}
+
+/* Sets a->error if two libraries or their functions would share a name. Takes O(N log N) time for N
+ * functions. */
+static void check_names(struct adding *a)
+{
+    for (struct reader rows = reader_of(buf_bytes(&a->rows)); reader_left(&rows);) {
+        struct name_entry entry = {.library = rows.at};
+        struct script_function f;
+        uint64_t count;
+        entry.name = reader_blob(&rows);
+        buf_append(&a->library_names, &entry, sizeof entry);
+        struct reader r = functions_of(reader_blob(&rows), &count);
+        for (; count && script_function_get(&r, &f); count--) {
+            entry.name = f.name;
+            buf_append(&a->function_names, &entry, sizeof entry);
+        }
+    }
+    const struct name_entry *twice = names_sort(&a->library_names, compare_library_names);
+    if (twice) return put_exists(a, twice->name);
+    twice = names_sort(&a->function_names, compare_function_names);
+    if (twice) return put_function_exists(a, twice->name);
+    if (a->policy != FLUSH) a->missed = !script_rows(a->v, 'f', check_stored, a);
+    a->counts.libraries = a->bytes;
 }
 
 /* Said before its code is looked at. */
@@ -138,7 +192,6 @@ static bool is_free(struct adding *a, struct bytes name)
     enum view_result found =
         a->policy == APPEND ? view_get(a->v, buf_bytes(&key), &row) : VIEW_ABSENT;
     buf_deinit(&key);
-    a->missed = found == VIEW_MISS;
     if (found == VIEW_FOUND) put_exists(a, name);
     return found == VIEW_ABSENT;
 }
@@ -148,18 +201,21 @@ static bool add(void *ctx, struct bytes code)
     struct adding *a = ctx;
     struct script_head head;
     struct buf functions = {0}, row = {0};
+    bool fine = false;
     if (code.size > SCRIPT_CODE_MAX)
         buf_printf(&a->error, "ERR a library has at most %u KiB", SCRIPT_CODE_MAX >> 10);
     else if (!a->v->scripts)
         buf_append_bytes(&a->error, BYTES("ERR scripts are not run here"));
-    else if (script_head_of_library(code, &head, &a->error) && is_free(a, head.name) &&
-             a->v->scripts->describes(a->v->scripts, a->v, code, &functions, &a->error))
-        check_new(a, code, head.name, buf_bytes(&functions));
-    a->missed |= a->v->missed;
-    bool fine = !a->missed && !a->error.size;
+    else
+        fine = script_head_of_library(code, &head, &a->error) && is_free(a, head.name) &&
+               a->v->scripts->describes(a->v->scripts, a->v, code, &functions, &a->error);
+    a->missed = a->v->missed;
     if (fine) {
         buf_blob(&row, code);
         buf_append_bytes(&row, buf_bytes(&functions));
+        fine = count_library(a, buf_bytes(&row));
+    }
+    if (fine) {
         buf_blob(&a->rows, head.name);
         buf_blob(&a->rows, buf_bytes(&row));
     }
@@ -192,6 +248,7 @@ static bool adding_begin(struct adding *a, struct view *v, enum policy policy)
 /* Writes what is to come, or the error. True: it is written. */
 static bool adding_end(struct adding *a, struct reply *out)
 {
+    if (!a->missed && !a->error.size && a->rows.size) check_names(a);
     bool fine = !a->missed && !a->error.size;
     if (fine) {
         put_rows(a);
@@ -200,6 +257,7 @@ static bool adding_end(struct adding *a, struct reply *out)
         reply_error(out, (const char *)a->error.data);
     }
     buf_deinit(&a->rows), buf_deinit(&a->error);
+    buf_deinit(&a->library_names), buf_deinit(&a->function_names);
     return fine;
 }
 

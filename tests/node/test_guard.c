@@ -3,6 +3,7 @@
 #include "base/glob.h"
 #include "node/wire/proof.h"
 #include "node/wire/wire.h"
+#include "redis/script.h"
 
 #define NOAUTH    "-NOAUTH Authentication required.\r\n"
 #define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled.\r\n"
@@ -224,6 +225,32 @@ TEST(the_scripts_of_one_exec_share_a_time_limit)
     client_says(k, "BEGIN", "+OK\r\n"); /* each of its commands is evaluated separately */
     for (int i = 0; i < 20; i++) client_says(k, "EVAL \"for i = 1, 200000 do end\" 1 a", "$-1\r\n");
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(the_libraries_of_one_restore_share_a_time_limit)
+{
+    struct cluster c;
+    struct buf dump = {0}, request = {0};
+    char code[200];
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 20; i++) {
+        snprintf(code, sizeof code,
+                 "#!lua name=l%d\nfor i = 1, 200000 do end redis.register_function('f%d', type)", i,
+                 i);
+        function_dump_library(&dump, bytes_str(code));
+    }
+    function_dump_end(&dump);
+    buf_append_bytes(&request, BYTES("*3\r\n$8\r\nFUNCTION\r\n$7\r\nRESTORE\r\n"));
+    reply_bulk(&(struct reply){&request, 2}, buf_bytes(&dump));
+    client_says(k, "CONFIG SET lua-time-limit 2", "+OK\r\n");
+    client_send(k, buf_bytes(&request));
+    assert_true(bytes_begins(client_reply(k, &dump), SCRIPTS_TOO_LONG));
+    client_says(k, "FUNCTION LIST\r\nCONFIG SET lua-time-limit 200", "*0\r\n+OK\r\n");
+    client_send(k, buf_bytes(&request));
+    client_expect(k, "+OK\r\n");
+    buf_deinit(&dump), buf_deinit(&request);
     cluster_deinit(&c);
 }
 

@@ -183,6 +183,60 @@ TEST(functions_begin_anew_with_each_call)
     fixture_deinit(&f);
 }
 
+/* Loads the library `name`, with `count` functions named `prefix` and a number. */
+static const char *load_many(struct fixture *f, const char *name, const char *prefix, int count)
+{
+    char code[200];
+    snprintf(code, sizeof code,
+             "#!lua name=%s\nfor i = 1, %d do redis.register_function('%s' .. i, type) end", name,
+             count, prefix);
+    return load_library(f, code, true);
+}
+
+TEST(function_names_are_unique_across_libraries_and_their_number_is_bounded)
+{
+    struct fixture f;
+    fixture_init(&f);
+    f.w.once = true;
+    for (char name[] = "a"; name[0] <= 'j'; name[0]++)
+        assert_int_equal(load_many(&f, name, name, 10000)[0], '\'');
+    assert_non_null(strstr(load_many(&f, "k", "k", 1), "at most 100000 functions"));
+    assert_string_equal(load_many(&f, "a", "a", 9000), "'a'");
+    assert_string_equal(load_many(&f, "k", "J999", 1), "ERR Function J9991 already exists");
+    assert_string_equal(load_many(&f, "k", "a999", 1), "'k'");
+    fixture_deinit(&f);
+}
+
+/* FUNCTION RESTORE ... REPLACE of two libraries that each register one function. */
+static const char *restore_two(struct fixture *f, const char *const library[2],
+                               const char *const function[2])
+{
+    struct buf dump = {0};
+    char code[200];
+    for (int i = 0; i < 2; i++) {
+        snprintf(code, sizeof code, "#!lua name=%s\nredis.register_function('%s', type)",
+                 library[i], function[i]);
+        function_dump_library(&dump, bytes_str(code));
+    }
+    function_dump_end(&dump);
+    struct bytes v[] = {BYTES("FUNCTION"), BYTES("RESTORE"), buf_bytes(&dump), BYTES("REPLACE")};
+    const char *reply = world_run_args(&f->w, v, 4);
+    buf_deinit(&dump);
+    return reply;
+}
+
+TEST(the_libraries_of_a_payload_are_checked_against_each_other)
+{
+    static const char *const ab[] = {"a", "b"}, *const ba[] = {"b", "a"}, *const aa[] = {"a", "a"};
+    struct fixture f;
+    fixture_init(&f);
+    assert_string_equal(restore_two(&f, aa, ab), "ERR Library a already exists");
+    assert_string_equal(restore_two(&f, ab, aa), "ERR Function a already exists");
+    assert_string_equal(restore_two(&f, ab, ab), "OK");
+    assert_string_equal(restore_two(&f, ab, ba), "OK"); /* the functions change libraries */
+    fixture_deinit(&f);
+}
+
 TEST(a_payload_restores_what_was_dumped)
 {
     struct fixture f;
