@@ -15,7 +15,7 @@ static const char script[] =
     "cat > users.acl <<END\n"
     "user default off\n"
     "user admin on >$(cat admin) ~* &* +@all\n"
-    "user app on >$(cat app) ~* &* +@all -@dangerous +info\n"
+    "user app on >$(cat app) ~* &* +@all -@dangerous -function -script|flush +info\n"
     "END\n";
 
 int cluster_secure(struct cluster *c)

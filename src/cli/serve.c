@@ -268,6 +268,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .clients_stay = o->clients_stay,
                                  .hold_level = o->hold_level,
                                  .protected_mode = o->protected_mode,
+                                 .scripting_disabled = o->scripting_disabled,
                                  .http = o->http,
                                  .zone = o->zone,
                                  .join = *o->join ? o->join : NULL,

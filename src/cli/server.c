@@ -175,6 +175,7 @@ static void add_guard_options(struct buf *all, struct server_options *o, struct 
 
 struct tuning {
     uint64_t memory, log_segment, databases;
+    int scripting;
     int io, read_mode, redirect, log_level, log_format;
 };
 
@@ -189,6 +190,8 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .help = "a file of the log; a command writes 3/4 of one at most (64)"},
         {"databases", OPTION_NUMBER, &t->databases, 1, KEYS_DATABASES, .value = "N",
          .help = "how many SELECT knows; the same on all nodes (16)"},
+        {"scripting", OPTION_CHOICE, &t->scripting, .words = no_yes, .value = "yes|no",
+         .help = "no: run no Lua scripts, functions or jobs; the same on all nodes (yes)"},
         {"io", OPTION_CHOICE, &t->io, .words = io_words, .value = "auto|uring|epoll",
          .help = "how to do I/O (auto)"},
         {"read-mode", OPTION_CHOICE, &t->read_mode, .words = read_mode_words,
@@ -216,6 +219,7 @@ static void tuning_settle(struct server_options *o, const struct tuning *t)
     o->log_level = (enum log_level)t->log_level;
     o->log_format = (enum log_format)t->log_format;
     o->redirect = t->redirect == 1;
+    o->scripting_disabled = !t->scripting;
 }
 
 int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)
@@ -224,6 +228,7 @@ int server_options_parse(struct server_options *o, struct options_text *text, in
     int protected_mode = 1;
     uint64_t groups = 0, replicas = 0, capacity = 100, grace = 300;
     struct tuning tuning = {.log_segment = 64,
+                            .scripting = 1,
                             .io = SERVER_IO_AUTO,
                             .read_mode = SERVER_READ_LEASE,
                             .log_level = LOG_LEVEL_INFO};

@@ -54,6 +54,7 @@ struct server_options {
     struct host_tls tls;                /* without cert_file: none */
     uint64_t tls_port;                  /* 0: none */
     bool tls_only;
+    bool scripting_disabled;
     bool protected_mode, hold_level, clients_stay;
     bool witness;  /* with join: votes and a log, no data */
     bool restored; /* the disks of all nodes were set back to copies: no node is refused for it */

@@ -78,6 +78,7 @@ struct node_config {
     bool clients_stay;         /* none is told the address of another node to move to */
     bool
         hold_level; /* it says that it can no more than the version before, so that can come back */
+    bool scripting_disabled;    /* this node accepts and runs no Lua: scripts, functions, jobs */
     bool protected_mode;        /* without a password only clients on this machine are served */
     struct engine *engine;      /* opened by the caller, closed by it after node_free */
     uint64_t log_segment_bytes; /* 0: 64 MiB */

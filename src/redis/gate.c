@@ -4,6 +4,7 @@
 #include "redis/users.h"
 #include "redis/multi.h"
 #include "redis/once.h"
+#include "redis/script.h"
 
 #define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
 
@@ -28,6 +29,12 @@ static bool has_rights(const struct gate *g, const struct command *c, const stru
     return false;
 }
 
+/* EVAL and its kin, SCRIPT LOAD, FUNCTION LOAD and FUNCTION RESTORE. */
+static bool uses_lua(const struct command *c)
+{
+    return c->flags & CMD_SCRIPT || (c->flags & CMD_DENYOOM && strcmp(c->group, "scripting") == 0);
+}
+
 /* What holds whichever way it comes. */
 static bool may_ask(const struct gate *g, const struct command *c, const struct cmd_args *a,
                     struct reply *out)
@@ -36,6 +43,7 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
         return command_unknown(a, out), false;
     if (!command_check_arity(c, a, out)) return false;
     if (g->stranger && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
+    if (g->scripting_disabled && uses_lua(c)) return REFUSE(SCRIPT_DISABLED);
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_JOINED | CMD_ADMIN)))
         return REFUSE(TEXT_NOT_JOINED);
     if (g->listens && !(c->flags & CMD_LISTENING))

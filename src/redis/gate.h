@@ -18,6 +18,7 @@ struct gate {
     bool unjoined;           /* the node knows no groups yet, and no users */
     const struct user *user; /* NULL: may do anything */
     uint8_t db;
+    bool scripting_disabled; /* commands that run or load Lua are rejected */
 };
 
 #define TEXT_NOT_JOINED "CLUSTERDOWN this node has not joined its cluster yet; see its log"

@@ -19,6 +19,7 @@
 #define SCRIPT_CODE_MAX (1u << 20) /* bytes of one script or library */
 #define SCRIPT_ROWS_MAX (8u << 20) /* ... of all that are loaded, of each kind */
 #define SCRIPT_NAME_MAX 256u
+#define SCRIPT_DISABLED "ERR scripting is disabled on this node (--scripting no)"
 #define FUNCTION_NO_NAME                                                                           \
     "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least " \
     "one character long"

@@ -117,6 +117,7 @@ static int make_sandbox(lua_State *L)
 bool engine_open(struct script_engine *e)
 {
     if (e->lua) return true;
+    if (e->host.disabled) return false;
     e->unbounded = true;
     e->lua = lua_newstate(allocate, e);
     if (!e->lua) return false;
@@ -129,6 +130,12 @@ bool engine_open(struct script_engine *e)
     (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
     e->used_calm = e->used;
     return true;
+}
+
+/* Why engine_open has failed. */
+static const char *open_error(const struct script_engine *e)
+{
+    return e->host.disabled ? SCRIPT_DISABLED : ERR_NO_LUA;
 }
 
 /* Calls fn within the limits. False: an error is on top. */
@@ -240,7 +247,7 @@ static void reply_text(struct reply *out, struct buf *text)
 bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *error)
 {
     if (!engine_open(e)) {
-        buf_append_bytes(error, BYTES(ERR_NO_LUA));
+        buf_append_bytes(error, bytes_str(open_error(e)));
         return false;
     }
     bool fine = run_bounded(e, fn);
@@ -333,7 +340,7 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
         return;
     }
     if (!engine_open(e)) {
-        reply_error(out, ERR_NO_LUA);
+        reply_error(out, open_error(e));
         return;
     }
     if (!shared_time_left(e, v)) return;

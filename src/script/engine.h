@@ -33,6 +33,7 @@ struct script_host {
     uint64_t (*now)(void *ctx); /* ns; NULL: a run is bounded by its steps alone */
     void (*log)(void *ctx, enum script_log level, struct bytes text); /* NULL: nobody listens */
     void *ctx;
+    bool disabled; /* no Lua state is ever made; running and compiling fail with an error */
 };
 
 struct script_engine; /* opaque */

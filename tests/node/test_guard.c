@@ -1,6 +1,7 @@
 /* Passwords of clients, and the secret of nodes. */
 #include "cluster.h"
 #include "base/glob.h"
+#include "node/core/core.h"
 #include "node/wire/proof.h"
 #include "node/wire/wire.h"
 #include "redis/script.h"
@@ -251,6 +252,35 @@ TEST(the_libraries_of_one_restore_share_a_time_limit)
     client_send(k, buf_bytes(&request));
     client_expect(k, "+OK\r\n");
     buf_deinit(&dump), buf_deinit(&request);
+    cluster_deinit(&c);
+}
+
+TEST(a_node_with_scripting_disabled_neither_accepts_nor_runs_lua)
+{
+    static const char *const refused[] = {"EVAL return 1 a",       "EVAL_RO return 0",
+                                          "EVALSHA x 0",           "FCALL f 0",
+                                          "FCALL_RO f 0",          "SCRIPT LOAD return",
+                                          "FUNCTION LOAD x",       "FUNCTION RESTORE x",
+                                          "TRACE EVAL return 1 a", "IDEMPOTENT t EVAL return 1 a",
+                                          "JOB SUBMIT j MAP LUA x"};
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    cluster_kill(&c, 0);
+    c.member[0].config.scripting_disabled = true;
+    cluster_start(&c, 0);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    for (int tries = 0; cluster_leader(&c, 0) != 0; tries++) {
+        assert_true(tries < 100);
+        cluster_run(&c, 1000); /* the leadership returns to the first node */
+    }
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++)
+        client_says(k, refused[i], "-" SCRIPT_DISABLED "\r\n");
+    client_says(other, "EVAL return 1 a", "-" SCRIPT_DISABLED "\r\n");
+    client_says(other, "SCRIPT LOAD return", "-" SCRIPT_DISABLED "\r\n");
+    assert_int_equal(script_engine_memory(c.member[0].node->scripts.engine), 0);
+    client_says(k, "FUNCTION LIST\r\nFUNCTION FLUSH\r\nCONFIG GET scripting",
+                "*0\r\n+OK\r\n*2\r\n$9\r\nscripting\r\n$2\r\nno\r\n");
+    client_says(k, "CONFIG SET scripting yes", "-ERR CONFIG SET failed");
     cluster_deinit(&c);
 }
 

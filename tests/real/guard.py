@@ -13,10 +13,11 @@ from network import Network, move_into_a_namespace
 @scenario(backends=("epoll",))
 def a_password_is_asked_of_clients_and_of_the_program_itself(env):
     c = env.cluster(nodes=1)
-    n = c.nodes[0].start("--requirepass", "open sesame")
+    n = c.nodes[0].start("--requirepass", "open sesame", "--scripting", "no")
     until(20, "it asks for the password", lambda: n.do("GET", "a").startswith("NOAUTH"))
     with n.conn() as k:
         expect(k.pipeline([("AUTH", "open sesame"), ("SET", "a", "x" * 100000)]) == [b"OK", b"OK"])
+        expect("scripting is disabled" in k.do("EVAL", "return 1", 0))
     words = [env.synod, "status", "--at", f"{n.host}:{n.port}"]
     refused(words, "SYNOD_PASSWORD")
     refused(["env", "SYNOD_PASSWORD=shut", *words], "WRONGPASS")

@@ -33,7 +33,8 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                         .stranger = c->stranger,
                         .unjoined = !n->group_count,
                         .user = c->ticket ? c->user : NULL,
-                        .db = db};
+                        .db = db,
+                        .scripting_disabled = n->config.scripting_disabled};
     if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
     if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
     n->access.asker = c;

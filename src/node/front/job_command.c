@@ -4,6 +4,7 @@
 #include "node/work/job_internal.h"
 #include "node/front/local.h"
 #include "node/front/front.h"
+#include "redis/script.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -535,6 +536,8 @@ static void submit(struct client *client, const struct command *cmd, const struc
         reply_errorf(out, "ERR %s", error.text);
         return;
     }
+    if (client->node->config.scripting_disabled && spec.kind != JOB_KIND_QUERY)
+        return reply_error(out, SCRIPT_DISABLED);
     if (!may(client->node, client->ticket, client, cmd, what, spec.name, &spec, out)) return;
     if (run) {
         (void)snprintf(drawn, sizeof drawn, "run:%016" PRIx64, prng_u64(&client->node->random));

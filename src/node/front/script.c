@@ -60,7 +60,7 @@ static void log_line(void *ctx, enum script_log level, struct bytes text)
 
 void script_init(struct node *n)
 {
-    struct script_host host = {now_ns, log_line, n};
+    struct script_host host = {now_ns, log_line, n, .disabled = n->config.scripting_disabled};
     n->scripts.engine = script_engine_new(&host);
 }
 

@@ -207,6 +207,11 @@ static bool set_script_time(struct node *n, struct bytes value)
     return true;
 }
 
+static void get_scripting(struct node *n, struct buf *out)
+{
+    (n->config.scripting_disabled ? get_no : get_yes)(n, out);
+}
+
 static void get_protected(struct node *n, struct buf *out)
 {
     (n->config.protected_mode ? get_yes : get_no)(n, out);
@@ -292,6 +297,7 @@ static const struct setting settings[] = {
     {"proto-max-bulk-len", get_bulk, NULL},
     {"read-mode", get_read_mode, set_read_mode},
     {"requirepass", get_empty, check_password, acl_require},
+    {"scripting", get_scripting, NULL},
     {"slowlog-log-slower-than", get_slow, set_slow},
     {"slowlog-max-len", get_slow_max, set_slow_max},
     {"snapshot-rate", get_snapshot_rate, set_snapshot_rate},

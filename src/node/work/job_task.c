@@ -454,6 +454,8 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
         refuse(n, from, m, "this node has as many attempts of tasks as it can keep");
     } else if (!job_spec_decode(m->spec, &spec) || !is_sound(m, &spec)) {
         refuse(n, from, m, "the task came damaged, or from another version");
+    } else if (n->config.scripting_disabled && spec.kind != JOB_KIND_QUERY) {
+        refuse(n, from, m, "scripting is disabled on this node (--scripting no)");
     } else {
         a = attempt_new(n, j, m);
         a->owner = from;
