@@ -9,7 +9,7 @@ static void note_topic(void *ctx, struct topic *t)
 
 TEST(a_suspended_search_survives_the_removal_of_any_pattern)
 {
-    static const char *const patterns[] = {"*a?c*", "*x", "?*c", "a*"};
+    static const char *const patterns[] = {"*a?c*", "ac", "?*c", "a*"};
     static const char *const matched_without[] = {"?*c a* ", "*a?c* ?*c a* ", "*a?c* a* ",
                                                   "*a?c* ?*c "};
     const struct notice notice = {TOPIC_CHANNEL, BYTES("aaaaaaaabc")};
