@@ -93,22 +93,54 @@ void collection_end(struct collection *c)
     elements_rows_deinit(&c->rows);
 }
 
-/* Runs are as long as others are: the first one tells. */
-uint64_t collection_bytes(struct view *v, const struct object *o)
+/* ---- measuring ---- */
+
+static bool add_row(void *ctx, struct bytes key, struct bytes value)
+{
+    *(uint64_t *)ctx += key.size + value.size + OBJECT_ROW_OVERHEAD;
+    return true;
+}
+
+static uint64_t bytes_of_rows(struct view *v, const struct object *o)
+{
+    struct buf lo = {0}, hi = {0};
+    uint64_t bytes = 0;
+    keys_sub(&lo, o->slot, o->objid, (struct bytes){0});
+    keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
+    (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, add_row, &bytes);
+    buf_deinit(&lo), buf_deinit(&hi);
+    return bytes;
+}
+
+/* Each sample stands for an equal share of the entries, and is taken from the middle of it. */
+static uint64_t estimate_rows(struct elements *e, uint64_t samples)
+{
+    struct elements_place p;
+    double sum = 0;
+    if (!e->depth) return 0;
+    if (samples > e->count) samples = e->count;
+    double share = (double)e->count / (double)samples;
+    for (uint64_t i = 0; i < samples; i++) {
+        if (!elements_at(e, (uint64_t)(((double)i + 0.5) * share), &p)) return 0;
+        double size = (double)(varint_size(p.key.size) + p.key.size + varint_size(p.value.size) +
+                               p.value.size);
+        double part_of_run = size / (double)p.level[e->depth].run.size;
+        sum += size + part_of_run * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD);
+    }
+    return (uint64_t)(sum * share);
+}
+
+uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t samples)
 {
     struct collection c;
-    struct elements_place p;
-    uint64_t bytes = 0;
+    uint64_t bytes = o->string.size;
+    if (!o->objid) return bytes;
+    if (samples == 0 || samples >= o->count) return bytes + bytes_of_rows(v, o);
     collection_of(v, o, &c);
-    for (unsigned i = 0; i < collection_maps(o->type); i++) {
-        struct elements *e = &c.map[i];
-        uint64_t n = 0, size = 0;
-        bool more = e->depth && elements_at(e, 0, &p);
-        for (; more && n < 100; more = elements_next(e, &p), n++) size += p.key.size + p.value.size;
-        if (n) bytes += size * e->count / n;
-    }
+    for (unsigned i = 0; i < collection_maps(o->type); i++)
+        bytes += estimate_rows(&c.map[i], samples);
     collection_end(&c);
-    return bytes + o->string.size;
+    return bytes;
 }
 
 /* ---- copying ---- */

@@ -59,8 +59,9 @@ static inline struct bytes collection_member(struct bytes key)
     return (struct bytes){key.data + COLLECTION_ORDER, key.size - COLLECTION_ORDER};
 }
 
-/* Bytes that its rows take, or so; 0 if the view missed. */
-uint64_t collection_bytes(struct view *v, const struct object *o);
+/* Estimates the stored bytes of the collection from `samples` evenly spaced entries of each map.
+ * With 0 samples, or at least o->count, it adds up all rows. Meaningless if the view missed. */
+uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t samples);
 
 #define COLLECTION_ERR_COPY                                                                        \
     "ERR the key is larger than 32 MiB, and was made in this transaction, or not all nodes "       \

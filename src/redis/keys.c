@@ -425,9 +425,7 @@ static void cmd_object_freq(struct view *v, const struct cmd_args *a, struct rep
     reply_error(out, "ERR access frequency is not tracked: synod does not evict keys");
 }
 
-#define RECORD_BYTES                                                                               \
-    16 /* of a stored record beside its key and value: sequence number, lengths, its part of index \
-          and filter */
+#define USAGE_SAMPLES 16 /* if SAMPLES is not given; each may be a read from disk */
 
 struct usage {
     uint64_t bytes, fields, limit;
@@ -436,16 +434,16 @@ struct usage {
 static bool usage_field(void *ctx, struct bytes name, struct bytes value)
 {
     struct usage *u = ctx;
-    u->bytes += KEYS_SUB_HEAD + name.size + value.size + RECORD_BYTES;
+    u->bytes += KEYS_SUB_HEAD + name.size + value.size + OBJECT_ROW_OVERHEAD;
     return ++u->fields < u->limit;
 }
 
 /* MEMORY USAGE key [SAMPLES n] -> bytes that one replica stores for the key, before compression. A
- * hash is judged by its first n fields (5 if not given, 0: all). */
+ * collection is estimated from n of its elements (0: all). */
 static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    int64_t samples = 5;
+    int64_t samples = USAGE_SAMPLES;
     if (a->count != 3 && (a->count != 5 || !bytes_equal_nocase(a->v[3], "samples")))
         return reply_error(out, ERR_SYNTAX);
     if (a->count == 5 && !bytes_to_i64(a->v[4], &samples)) return reply_error(out, ERR_NOT_INTEGER);
@@ -453,14 +451,15 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
     if (object_get(v, a->v[2], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
 
-    uint64_t bytes = KEYS_META_HEAD + o.key.size + 2 + RECORD_BYTES;
-    if (o.expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o.key.size + RECORD_BYTES;
+    uint64_t bytes = KEYS_META_HEAD + o.key.size + 2 + OBJECT_ROW_OVERHEAD;
+    if (o.expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o.key.size + OBJECT_ROW_OVERHEAD;
     if (o.type == OBJECT_STRING && o.objid)
-        bytes += (o.count / CONTENT_PIECE + 1) * (KEYS_SUB_HEAD + 4 + RECORD_BYTES) + 16;
+        bytes += (o.count / CONTENT_PIECE + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
     if (o.type == OBJECT_STRING || (o.objid == 0 && !o.maps))
         return reply_i64(out, (int64_t)(bytes + (o.objid ? o.count : o.string.size)));
 
-    if (o.maps) return reply_i64(out, (int64_t)(bytes + collection_bytes(v, &o)));
+    if (o.maps)
+        return reply_i64(out, (int64_t)(bytes + collection_bytes(v, &o, (uint64_t)samples)));
     struct usage u = {.limit = samples ? (uint64_t)samples : UINT64_MAX};
     if (!fields_each(v, &o, 0, usage_field, &u)) return;
     ASSERT(u.fields > 0);

@@ -39,6 +39,10 @@ struct object {
         count; /* collections and long strings; objid is 0 of what is packed, or short */
 };
 
+/* Bytes that the engine stores for a row besides its key and value: sequence number, lengths, and
+ * a share of the index and the filter. */
+#define OBJECT_ROW_OVERHEAD 16
+
 enum object_result { OBJECT_OK, OBJECT_MISSED };
 
 /* Looks the key up. OBJECT_MISSED: return at once. */

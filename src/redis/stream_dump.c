@@ -116,10 +116,29 @@ static bool put_node(struct stream *s, struct node *n, uint64_t rank, uint64_t e
     return more;
 }
 
+/* Estimates the stream's size from the first entries of each map. Nodes of different versions may
+ * write the parts of one dump, so this estimate must not change. */
+static uint64_t rough_bytes(struct view *v, const struct object *o)
+{
+    struct collection c;
+    struct elements_place p;
+    uint64_t bytes = 0;
+    collection_of(v, o, &c);
+    for (unsigned i = 0; i < collection_maps(o->type); i++) {
+        struct elements *e = &c.map[i];
+        uint64_t n = 0, size = 0;
+        bool more = e->depth && elements_at(e, 0, &p);
+        for (; more && n < 100; more = elements_next(e, &p), n++) size += p.key.size + p.value.size;
+        if (n) bytes += size * e->count / n;
+    }
+    collection_end(&c);
+    return bytes + o->string.size;
+}
+
 /* The same for all parts of a stream. */
 static uint64_t node_entries(struct view *v, const struct object *o, uint64_t length)
 {
-    uint64_t each = length ? collection_bytes(v, o) / length + 1 : 1;
+    uint64_t each = length ? rough_bytes(v, o) / length + 1 : 1;
     uint64_t fit = NODE_BYTES / each;
     return fit < 1 ? 1 : fit > NODE_ENTRIES ? NODE_ENTRIES : fit;
 }

@@ -324,11 +324,50 @@ TEST(memory_usage_grows_with_what_is_stored_and_samples_agree_where_fields_do)
     }
     snprintf(first, sizeof first, "%s", world_run(&w, "memory usage h"));
     assert_true(strtoll(first, NULL, 10) > 200 * 16);
-    EXPECT_RUN(&w, "memory usage h samples 0", first);
-    EXPECT_RUN(&w, "memory usage h samples 7", first);
     EXPECT_RUN(&w, "memory usage h samples -1", "ERR syntax error");
     EXPECT_RUN(&w, "memory usage h samples", "ERR syntax error");
     EXPECT_RUN(&w, "memory usage h samples x", "ERR value is not an integer or out of range");
+    world_deinit(&w);
+}
+
+static int64_t number_of(struct world *w, const char *line)
+{
+    return strtoll(world_run(w, line), NULL, 10);
+}
+
+TEST(memory_usage_samples_the_whole_collection)
+{
+    static char item[90000];
+    WORLD(w);
+    w.once = true;
+    world_add(&w, "rpush l", "", 0, 300);
+    struct bytes push[] = {BYTES("rpush"), BYTES("l"), bytes_of(item, sizeof item)};
+    for (int i = 0; i < 100; i++) (void)world_run_raw(&w, push, 3);
+    w.once = false;
+    assert_in_range(number_of(&w, "memory usage l samples 0"), 9000000, 9020000);
+    assert_in_range(number_of(&w, "memory usage l samples 9223372036854775807"), 9000000, 9020000);
+    assert_in_range(number_of(&w, "memory usage l samples 100"), 8500000, 9500000);
+    assert_in_range(number_of(&w, "memory usage l"), 7000000, 11000000);
+    assert_in_range(number_of(&w, "memory usage l samples 1"), 1000, 10000); /* a short item */
+    world_deinit(&w);
+}
+
+TEST(memory_usage_estimates_each_type_within_a_fifth)
+{
+    WORLD(w);
+    world_add(&w, "hset hash", "field or value ", 0, 4000);
+    world_add(&w, "rpush list", "item ", 0, 4000);
+    world_add(&w, "sadd set", "member ", 0, 4000);
+    world_add(&w, "zadd zset", "", 0, 4000);
+    for (int i = 0; i < 500; i++) (void)world_run(&w, "xadd stream * field value");
+    const char *keys[] = {"hash", "list", "set", "zset", "stream"};
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        char line[64];
+        snprintf(line, sizeof line, "memory usage %s samples 0", keys[i]);
+        int64_t exact = number_of(&w, line);
+        snprintf(line, sizeof line, "memory usage %s", keys[i]);
+        assert_in_range(number_of(&w, line), exact * 4 / 5, exact * 6 / 5);
+    }
     world_deinit(&w);
 }
 
