@@ -273,6 +273,8 @@ static void cmd_restore(struct view *v, const struct cmd_args *a, struct reply *
         return reply_error(out, "BUSYKEY Target key name already exists.");
     if (!bytes_to_i64(a->v[2], &r.ttl)) return reply_error(out, ERR_NOT_INTEGER);
     if (r.ttl < 0) return reply_error(out, "ERR Invalid TTL value, must be >= 0");
+    if (!r.absolute && r.ttl > INT64_MAX - v->now_ms)
+        return reply_errorf(out, ERR_EXPIRE, "restore");
     switch (r.payload.size ? r.payload.data[0] : RESTORE_E_SUM) {
     case RESTORE_COMMANDS: return restore(v, &r, &o, out);
     case RESTORE_E_FORMAT: return reply_error(out, "ERR Bad data format");
