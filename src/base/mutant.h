@@ -215,6 +215,11 @@ enum mutant {
     MUTANT_MADE_EARLY = 226,     /* ... or it is made before all that was pending is applied */
     MUTANT_MADE_UNWATCHED = 227, /* ... or nobody is told in which databases it writes */
     MUTANT_MADE_ROAMS = 228,     /* ... or keys that it comes to are not locked */
+    /* commands and their memory */
+    MUTANT_SORT_HASH = 230,        /* SORT accepts a hash */
+    MUTANT_REPLY_UNCHECKED = 231,  /* a reply grows without limit while nothing is read */
+    MUTANT_MEMORY_UNCHECKED = 232, /* a command's working memory has no limit */
+    MUTANT_LENT_UNCHECKED = 233,   /* a command on another thread keeps any number of rows */
     /* waiting for locks (src/node/seat/lock_order.c, src/node/coord/txn_stall.c) */
     MUTANT_LOCK_OVERTAKES = 265,      /* a younger LOCK overtakes a waiting request */
     MUTANT_LOCK_WRITER_OLDEST = 266,  /* a waiting command is older than the present owners */

@@ -251,6 +251,8 @@ struct folding {
     size_t size; /* of the longest source */
 };
 
+#define FOLD_BYTES_PER_NS 4
+
 static void fill_up(struct buf *b, size_t size)
 {
     if (b->size >= size) return;
@@ -310,7 +312,10 @@ static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, st
         buf_clear(into);
         if (!content_read(v, &o, 0, size, into)) return false;
         if (size > f->size) f->size = size;
-        if (i > 3) fold(f, op);
+        if (i == 3) continue;
+        /* A short source costs as much as the longest one, because it is filled up with zeros. */
+        if (!view_work(v, f->size / FOLD_BYTES_PER_NS)) return false;
+        fold(f, op);
     }
     fold_end(f, op);
     return true;

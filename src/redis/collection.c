@@ -11,6 +11,7 @@ static void open(struct view *v, struct collection *c)
     c->o.string = c->was.string = (struct bytes){0};
     struct reader r = reader_of(buf_bytes(&c->heads));
     c->rows = (struct elements_rows){.view = v, .slot = c->o.slot, .objid = c->o.objid};
+    (void)elements_allocates(&c->rows, c->heads.size); /* if refused, the next read fails */
     if (reader_left(&r))
         c->rows.last = reader_varint(&r);
     else if (v->run_id_start)

@@ -165,6 +165,19 @@ static void reply_info(void *ctx, const struct command *c)
     (void)command_children(c, reply_info, out);
 }
 
+/* A request may repeat a name a million times. The descriptions of all commands take far less. */
+#define DESCRIPTIONS_MAX (1u << 20)
+
+/* If the reply that began at `start` is too large, replaces it by an error and returns true. */
+static bool refuse_if_too_large(struct reply *out, size_t start)
+{
+    if (out->out->size - start <= DESCRIPTIONS_MAX) return false;
+    buf_take_back(out->out, start);
+    reply_errorf(out, "ERR the reply would be larger than %u MiB; name each command only once",
+                 DESCRIPTIONS_MAX >> 20);
+    return true;
+}
+
 static void command_info(const struct cmd_args *a, struct reply *out)
 {
     if (a->count == 2) {
@@ -172,8 +185,9 @@ static void command_info(const struct cmd_args *a, struct reply *out)
         (void)each_below(NULL, reply_info, out);
         return;
     }
+    size_t start = out->out->size;
     reply_array(out, a->count - 2);
-    for (uint32_t i = 2; i < a->count; i++) {
+    for (uint32_t i = 2; i < a->count && !refuse_if_too_large(out, start); i++) {
         const struct command *c = named(a->v[i]);
         if (c)
             reply_info(out, c);
@@ -198,8 +212,9 @@ static void command_docs(const struct cmd_args *a, struct reply *out)
         return;
     }
     for (uint32_t i = 2; i < a->count; i++) known += named(a->v[i]) != NULL;
+    size_t start = out->out->size;
     reply_map(out, known);
-    for (uint32_t i = 2; i < a->count; i++)
+    for (uint32_t i = 2; i < a->count && !refuse_if_too_large(out, start); i++)
         if (named(a->v[i])) docs_command(named(a->v[i]), out);
 }
 

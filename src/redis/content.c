@@ -70,6 +70,9 @@ bool content_read(struct view *v, const struct object *o, size_t from, size_t si
 {
     ASSERT(from <= content_size(o) && size <= content_size(o) - from);
     if (size == 0) return true;
+    /* Short reads are not counted, because a command may make many, each into a new buffer. */
+    bool grows = size > CONTENT_PIECE && size > out->capacity - out->size;
+    if (grows && out != v->reply && !view_allocates(v, size)) return false;
     struct reading r = {buf_reserve(out, size), from, size, 0};
     if (!o->objid) {
         fill(&r, 0, o->string);

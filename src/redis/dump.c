@@ -153,10 +153,13 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
 {
     struct object o;
     struct buf payload = {0};
-    struct dump_part all = {.most = SIZE_MAX};
+    struct dump_part all = {.most = v->memory_max};
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
-    if (dump_put(v, &o, &all, &payload)) {
+    bool read = dump_put(v, &o, &all, &payload);
+    if (read && all.next) {
+        view_refuse(v, VIEW_MEMORY);
+    } else if (read) {
         if (payload.size) dump_put_footer(&payload);
         payload.size ? reply_bulk(out, buf_bytes(&payload)) : reply_nil(out);
     }

@@ -114,6 +114,12 @@ static bool run_load(struct elements *e, uint64_t id, struct bytes *run, struct 
     return got == VIEW_FOUND;
 }
 
+bool elements_allocates(struct elements_rows *r, size_t size)
+{
+    r->memory += size;
+    return view_allocates(r->view, size);
+}
+
 /* A run in memory of its own. */
 static struct buf *run_own(struct elements *e, uint64_t id, struct bytes run)
 {
@@ -157,7 +163,11 @@ static uint8_t *make_room(struct elements *e, struct elements_place *p, unsigned
                           size_t drop, size_t size)
 {
     struct buf *b = p->level[l].own;
-    if (!b) b = run_own(e, p->level[l].id, p->level[l].run);
+    if (!b) {
+        size_t runs = e->rows->changed.count;
+        b = run_own(e, p->level[l].id, p->level[l].run);
+        if (e->rows->changed.count > runs) (void)elements_allocates(e->rows, b->size);
+    }
     ASSERT(at + drop <= b->size);
     if (size != drop) {
         size_t rest = b->size - at - drop;
@@ -211,6 +221,8 @@ void elements_rows_deinit(struct elements_rows *r)
         mem_free(run);
     }
     map_deinit(&r->changed);
+    view_frees(r->view, r->memory);
+    r->memory = 0;
 }
 
 static int by_id(const void *a, const void *b)
@@ -553,10 +565,16 @@ static void insert(struct elements *e, struct elements_place *p, struct bytes ke
     settle(e, p, end);
 }
 
+static bool may_insert(struct elements *e, struct bytes key, struct bytes value, uint64_t ns)
+{
+    return view_work(e->rows->view, ns) &&
+           elements_allocates(e->rows, blob_size(key) + blob_size(value));
+}
+
 bool elements_insert(struct elements *e, struct elements_place *p, struct bytes key,
                      struct bytes value)
 {
-    if (!view_work(e->rows->view, CHANGE_NS)) return false;
+    if (!may_insert(e, key, value, CHANGE_NS)) return false;
     insert(e, p, key, value);
     return true;
 }
@@ -565,7 +583,7 @@ bool elements_append(struct elements *e, struct elements_place *p, struct bytes 
                      struct bytes value)
 {
     uint64_t last = e->rows->last;
-    if (!view_work(e->rows->view, APPEND_NS)) return false;
+    if (!may_insert(e, key, value, APPEND_NS)) return false;
     insert(e, p, key, value);
     ASSERT(p->rank + 1 == e->count);
     if (e->rows->last != last) { /* a run was cut */

@@ -43,6 +43,7 @@ struct elements_rows {
     uint64_t last;      /* id of the newest run */
     bool whole;         /* set by who is about to read most of it: rows are fetched together */
     struct map changed; /* id -> struct buf; empty: the run is gone */
+    size_t memory;      /* bytes declared to the view (elements_allocates) */
 };
 
 struct elements {
@@ -71,6 +72,8 @@ bool elements_get(struct elements *e, struct elements_rows *rows, struct reader 
 void elements_put(const struct elements *e, struct buf *out);
 void elements_deinit(struct elements *e);
 void elements_rows_deinit(struct elements_rows *r);
+/* As view_allocates, for memory that is freed by the time of elements_rows_deinit. */
+bool elements_allocates(struct elements_rows *r, size_t size);
 
 /* ---- finding: false where there is no such entry, or the view missed ---- */
 

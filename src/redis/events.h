@@ -40,7 +40,10 @@ static inline void events_note(struct view *v, unsigned facts, struct bytes key)
 static inline void command_run(const struct command *c, struct view *v, const struct cmd_args *a,
                                struct reply *out)
 {
-    v->events ? events_run(c, v, a, out) : c->fn(v, a, out);
+    struct reply limited = {out->out, out->version, v};
+    size_t memory = v->memory;
+    v->events ? events_run(c, v, a, &limited) : c->fn(v, a, &limited);
+    v->memory = memory; /* a command frees its working memory before it returns */
 }
 
 #endif

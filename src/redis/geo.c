@@ -309,6 +309,7 @@ static struct found *search(struct collection *c, const struct search *s, size_t
             struct found f = {.x = zset_at(&p)};
             if (f.x.score >= (double)ranges[i].to) break;
             if (!earth_has(&s->shape, point_of(f.x.score), &f.distance)) continue;
+            if (!view_allocates(e->rows->view, sizeof f)) break;
             f.distance /= s->unit;
             if (*count == capacity)
                 all = mem_realloc(all, (capacity = capacity ? 2 * capacity : 16) * sizeof *all);
@@ -335,6 +336,7 @@ static void reply_found(struct reply *out, const struct search *s, const struct 
 static bool store_found(struct view *v, const struct object *to, const struct search *s,
                         const struct found *all, size_t count)
 {
+    if (!view_allocates(v, count * sizeof(struct zset_entry))) return false;
     struct zset_entry *entries = mem_alloc((count + 1) * sizeof *entries);
     for (size_t i = 0; i < count; i++) {
         entries[i] = all[i].x;

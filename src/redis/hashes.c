@@ -274,6 +274,7 @@ struct choice {
 };
 
 struct choosing {
+    struct view *view;
     struct choice *choices; /* by index */
     uint32_t count, at;
     uint64_t index;
@@ -286,6 +287,7 @@ static bool choose_one(void *ctx, struct bytes name, struct bytes value)
     size_t start = c->text.size;
 
     if (c->at < c->count && c->choices[c->at].index == c->index) {
+        if (!view_allocates(c->view, name.size + value.size)) return false;
         buf_append_bytes(&c->text, name);
         buf_append_bytes(&c->text, value);
     }
@@ -335,21 +337,21 @@ static void reply_choice(struct reply *out, const struct choosing *c, const stru
 /* To each field by its rank, where they are few of many; else over all. False: the view missed. */
 static bool visit_chosen(struct view *v, const struct object *o, struct choosing *c)
 {
-    for (bool few = c->count < o->count / 16; few && c->at < c->count;) {
+    for (bool few = c->count < o->count / 16; few && c->at < c->count && !v->missed;) {
         c->index = c->choices[c->at].index;
         few = fields_at(v, o, c->index, choose_one, c);
     }
     if (v->missed || c->at == c->count) return !v->missed;
     c->index = 0;
-    return fields_each(v, o, 0, choose_one, c);
+    return fields_each(v, o, 0, choose_one, c) && !v->missed;
 }
 
 /* Of `fields`, as many as are there. */
 static void choose(struct view *v, const struct object *o, uint64_t fields, uint32_t count,
                    bool repeat, bool values, struct reply *out)
 {
-    if (!view_sorts(v, count)) return;
-    struct choosing c = {.choices = mem_zalloc(count * sizeof(struct choice)), .count = count};
+    if (!view_sorts(v, count) || !view_allocates(v, count * sizeof(struct choice))) return;
+    struct choosing c = {v, .choices = mem_zalloc(count * sizeof(struct choice)), .count = count};
     size_t size = 0;
 
     for (uint32_t i = 0; i < count; i++) c.choices[i].turn = i;
@@ -376,7 +378,7 @@ static void choose(struct view *v, const struct object *o, uint64_t fields, uint
 static void random_field(struct view *v, const struct object *o, uint64_t fields, struct reply *out)
 {
     struct choice one = {.index = prng_below(&v->random, fields)};
-    struct choosing c = {.choices = &one, .count = 1};
+    struct choosing c = {v, .choices = &one, .count = 1};
     if (visit_chosen(v, o, &c)) {
         ASSERT(c.at == 1);
         reply_choice(out, &c, &one, false);
@@ -462,8 +464,8 @@ static void cmd_hscan(struct view *v, const struct cmd_args *a, struct reply *ou
     if (!scan_options_parse(&options, a, 3, OBJECT_HASH, out)) return;
 
     bool whole = o.count <= SCAN_WHOLE;
-    struct hscan s = {
-        v, &o, &options, {&items, out->version}, .limit = whole ? UINT64_MAX : options.count};
+    struct hscan s = {v, &o, &options, reply_part(out, &items),
+                      .limit = whole ? UINT64_MAX : options.count};
     if (fields_each(v, &o, whole ? 0 : cursor, hscan_one, &s)) {
         ASSERT(s.next == 0 || (!whole && s.next > cursor));
         scan_reply(out, s.next, s.count, &items);

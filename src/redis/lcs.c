@@ -149,11 +149,12 @@ static bool both_strings(struct view *v, const struct cmd_args *args, struct lcs
 
 static void run(struct view *v, struct lcs *l, const struct lcs_options *opt, struct reply *out)
 {
-    if ((l->a.size + 1) * (l->b.size + 1) > LCS_CELLS_MAX) {
+    size_t cells = (l->a.size + 1) * (l->b.size + 1);
+    if (cells > LCS_CELLS_MAX) {
         reply_error(out, "ERR Insufficient memory, transient memory for LCS exceeds 128 MiB");
         return;
     }
-    if (!view_work(v, LCS_CELL_NS * (l->a.size + 1) * (l->b.size + 1))) return;
+    if (!view_work(v, LCS_CELL_NS * cells) || !view_allocates(v, cells * sizeof *l->cell)) return;
     fill(l);
     if (opt->idx)
         reply_runs(l, opt, out);

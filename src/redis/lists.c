@@ -387,6 +387,7 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
     struct lpos l;
     struct buf found = {0};
     struct reply places = {&found, out->version};
+    enum { PLACE_BYTES = 12 }; /* of one position in the reply, roughly */
     uint64_t looked = 0, matches = 0, count = 0;
 
     if (!parse_lpos(a, &l, out) || !list_get(v, a->v[1], &c, out)) return;
@@ -397,6 +398,7 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
     for (; more; more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
         if (l.most && looked++ == (uint64_t)l.most) break;
         if (!bytes_equal(p.value, a->v[2]) || matches++ < skip) continue;
+        if (!view_allocates(v, PLACE_BYTES)) break;
         reply_i64(&places, (int64_t)p.rank);
         if (++count == (uint64_t)l.count) break;
     }
@@ -404,7 +406,7 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
         reply_array(out, count);
     else if (!count)
         reply_nil(out);
-    buf_append_bytes(out->out, buf_bytes(&found));
+    reply_append_part(out, &found);
     buf_deinit(&found);
     collection_end(&c);
 }

@@ -1,12 +1,14 @@
 #include "redis/reply.h"
 #include "base/assert.h"
+#include "shard/view.h"
 
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#define HEAD_MAX 24 /* a type byte, an int64 in decimal, CR LF */
+#define HEAD_MAX   24 /* a type byte, an int64 in decimal, CR LF */
+#define BULK_FRAME 14 /* at most, around a bulk string: $, nine digits, CR LF twice */
 
 /* Two digits at a time. */
 static const char digit_pairs[] = "00010203040506070809101112131415161718192021222324"
@@ -123,9 +125,22 @@ void reply_bulk_head(struct reply *r, size_t size)
     put_head(r->out, '$', (int64_t)size);
 }
 
+/* A short reply needs no check. */
+static bool has_room(struct reply *r, size_t size)
+{
+    return r->out->size + size <= VIEW_REPLY_SLACK || !r->view ||
+           view_reply_grows(r->view, r->out, size);
+}
+
+void reply_append_part(struct reply *whole, const struct buf *part)
+{
+    if (has_room(whole, part->size)) buf_append_bytes(whole->out, buf_bytes(part));
+}
+
 void reply_bulk(struct reply *r, struct bytes s)
 {
     ASSERT(s.size <= INT64_MAX);
+    if (!has_room(r, s.size + BULK_FRAME)) return;
     uint8_t *p = buf_reserve(r->out, HEAD_MAX + s.size + 2);
     put_head(r->out, '$', (int64_t)s.size);
     p = r->out->data + r->out->size;

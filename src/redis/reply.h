@@ -6,10 +6,23 @@
 
 #include "base/buf.h"
 
+struct view; /* shard/view.h */
+
 struct reply {
     struct buf *out;
     uint8_t version; /* 2 or 3 */
+    /* Limits the size, if not NULL. A string that does not fit is left out and the view refuses, so
+     * the incomplete reply is never sent. command_run sets it. */
+    struct view *view;
 };
+
+/* A reply into a temporary buffer, for items whose count is not known yet. It counts as working
+ * memory of the command. reply_append_part appends the buffer's bytes to the whole reply. */
+static inline struct reply reply_part(const struct reply *whole, struct buf *part)
+{
+    return (struct reply){part, whole->version, whole->view};
+}
+void reply_append_part(struct reply *whole, const struct buf *part);
 
 #define REPLY_I64_MAX 20 /* digits and sign of an int64 */
 /* Writes v in decimal, without a NUL; returns its size. */

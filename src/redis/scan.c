@@ -70,7 +70,7 @@ void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *it
     reply_array(out, 2);
     reply_bulk_i64(out, (int64_t)cursor);
     reply_array(out, count);
-    buf_append_bytes(out->out, buf_bytes(items));
+    reply_append_part(out, items);
 }
 
 /* ---- the walk ---- */
@@ -221,14 +221,14 @@ void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
         !slot_is_here(v, cursor >> SCAN_HASH_BITS, out))
         return;
 
-    struct scan s = {v, &options, {&items, out->version}, .next = scan_slot_place(v->slot_hi)};
+    struct scan s = {v, &options, reply_part(out, &items), .next = scan_slot_place(v->slot_hi)};
     if (scan_slots(v, cursor, v->slot_hi, scan_one, &s)) {
         ASSERT(s.next > cursor);
         reply_array(out, 3);
         reply_i64(out, s.next == PLACES_END ? 0 : (int64_t)s.next);
         reply_i64(out, (int64_t)s.visited);
         reply_array(out, s.count);
-        buf_append_bytes(out->out, buf_bytes(&items));
+        reply_append_part(out, &items);
     }
     buf_deinit(&items);
 }
@@ -261,10 +261,10 @@ static void list_reply(struct view *v, struct listing *l, uint16_t slot, uint16_
 {
     struct buf items = {0};
     l->view = v;
-    l->items = (struct reply){&items, out->version};
+    l->items = reply_part(out, &items);
     if (scan_slots(v, scan_slot_place(slot), slot_end, list_one, l)) {
         reply_array(out, l->count);
-        buf_append_bytes(out->out, buf_bytes(&items));
+        reply_append_part(out, &items);
     }
     buf_deinit(&items);
 }

@@ -128,9 +128,10 @@ static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *ou
 
 /* ---- random members ---- */
 
-#define DENSE   4 /* who wants more than one in so many has as good as all drawn */
-#define NEAR    8 /* entries that are stepped over rather than looked for */
-#define DRAW_NS 100
+#define DENSE      4 /* who wants more than one in so many has as good as all drawn */
+#define NEAR       8 /* entries that are stepped over rather than looked for */
+#define DRAW_NS    100
+#define DRAW_BYTES 40 /* of memory for each rank, at most */
 
 static int by_rank(const void *a, const void *b)
 {
@@ -190,7 +191,7 @@ static void reply_one(struct elements *e, uint64_t rank, struct reply *out)
 static void reply_some(struct elements *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
-    if (!view_sorts(v, count)) return;
+    if (!view_sorts(v, count) || !view_allocates(v, count * DRAW_BYTES)) return;
     uint64_t *rank = draw(v, e->count, count);
     reply_array(out, count);
     reply_ranks(e, rank, count, out);
@@ -248,8 +249,9 @@ static void cmd_srandmember(struct view *v, const struct cmd_args *a, struct rep
 
 static void pop_some(struct elements *e, uint64_t count, struct reply *out)
 {
-    if (!view_sorts(e->rows->view, count)) return;
-    uint64_t *rank = draw(e->rows->view, e->count, count);
+    struct view *v = e->rows->view;
+    if (!view_sorts(v, count) || !view_allocates(v, count * DRAW_BYTES)) return;
+    uint64_t *rank = draw(v, e->count, count);
     reply_set(out, count);
     reply_ranks(e, rank, count, out);
     while (count && elements_remove(e, rank[count - 1], 1)) count--; /* the last first */
@@ -330,7 +332,8 @@ static void cmd_sscan(struct view *v, const struct cmd_args *a, struct reply *ou
     if (c.map[0].count == 0) {
         scan_reply(out, 0, 0, &items);
     } else if (scan_options_parse(&options, a, 3, OBJECT_SET, out)) {
-        cursor = scan(&c.map[0], cursor, &options, &count, &(struct reply){&items, out->version});
+        struct reply part = reply_part(out, &items);
+        cursor = scan(&c.map[0], cursor, &options, &count, &part);
         scan_reply(out, cursor, count, &items);
     }
     buf_deinit(&items);
@@ -373,7 +376,9 @@ static void sources_end(struct sources *s)
 static bool sources_open(struct view *v, const struct bytes *keys, uint32_t count,
                          struct sources *s, struct reply *out)
 {
-    *s = (struct sources){.source = mem_alloc(count * sizeof *s->source)};
+    size_t size = (count < SOURCES_MAX ? count : SOURCES_MAX) * sizeof *s->source;
+    if (!view_allocates(v, size)) return false;
+    *s = (struct sources){.source = mem_alloc(size)};
     for (uint32_t i = 0; i < count; i++) {
         struct source *x = &s->source[s->count];
         bool opened = s->count < SOURCES_MAX && set_get(v, keys[i], &x->c, out);

@@ -9,10 +9,13 @@
 #include "redis/fields.h"
 #include "redis/types.h"
 #include "base/mem.h"
+#include "base/mutant.h"
 
 #include <errno.h>
 #include <math.h>
 #include <stdlib.h>
+
+#define GET_NS 20 /* at least, for one GET pattern and one item */
 
 /* "before*behind->field": a key whose name has the item in place of the star, or a field of it. */
 struct pattern {
@@ -95,7 +98,7 @@ static bool find_keys(const struct cmd_args *a, void (*each)(void *ctx, struct b
 static bool parse(struct sort *s, const struct cmd_args *a, bool may_store, struct reply *out)
 {
     s->count = -1;
-    s->get = mem_alloc(a->count * sizeof *s->get);
+    s->get = mem_alloc(a->count / 2 * sizeof *s->get);
     for (uint32_t i = 2, next; i < a->count; i = next) {
         enum option o = option_at(a, i, &next);
         const struct bytes *v = &a->v[i + 1];
@@ -134,8 +137,9 @@ static bool name_key(struct sort *s, const struct pattern *p, const struct item 
 static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64_t count)
 {
     if (!p->named || !(s->view->touch || s->command)) return true;
-    for (uint64_t i = from; i < from + count && !s->denied; i++) {
+    for (uint64_t i = from; i < from + count && !s->denied && !s->view->refused; i++) {
         if (!name_key(s, p, &s->item[i])) continue;
+        (void)view_allocates(s->view, s->key.size); /* the runner keeps each key that it locks */
         struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
         s->denied = s->command && user_judge(s->view->user, s->command, &alone, s->view->db).kind;
         if (!s->denied) (void)view_touch(s->view, buf_bytes(&s->key), false);
@@ -178,7 +182,7 @@ static bool weigh(struct sort *s, struct reply *out)
     struct buf room = {0};
     struct bytes value;
     bool sound = true;
-    for (uint64_t i = 0; sound && i < s->items; i++) {
+    for (uint64_t i = 0; sound && i < s->items && !s->view->missed; i++) {
         struct item *x = &s->item[i];
         value = item_text(s, x);
         x->weighed = !s->has_by || look_up(s, &s->by, x, &value);
@@ -186,6 +190,7 @@ static bool weigh(struct sort *s, struct reply *out)
         if (!s->alpha) {
             sound = to_score(value, &room, &x->score);
         } else if (s->has_by) {
+            if (!view_allocates(s->view, value.size)) break;
             x->weight_at = s->text.size;
             x->weight_size = value.size;
             buf_append_bytes(&s->text, value);
@@ -220,11 +225,13 @@ static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t c
 {
     struct elements *e = &c->map[0];
     struct elements_place p;
+    if (!view_allocates(s->view, count * sizeof *s->item)) return;
     s->item = mem_zalloc((count + 1) * sizeof *s->item);
     c->rows.whole = count > e->count / 2;
     bool more = count && elements_at(e, back ? e->count - 1 - from : from, &p);
     for (; more; more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
         struct bytes item = c->o.type == OBJECT_LIST ? p.value : collection_member(p.key);
+        if (!view_allocates(s->view, item.size)) break;
         s->item[s->items++] = (struct item){.at = s->text.size, .size = item.size};
         buf_append_bytes(&s->text, item);
         if (s->items == count) break;
@@ -245,9 +252,10 @@ static void reply_items(struct sort *s, uint64_t from, uint64_t count, struct re
 {
     struct bytes value;
     reply_array(out, count * (s->gets ? s->gets : 1));
-    for (uint64_t i = from; i < from + count && !s->view->missed; i++) {
+    /* Nils are not checked as strings are, so the size is checked for each item. */
+    for (uint64_t i = from; i < from + count && view_reply_takes(s->view, out->out, 0); i++) {
         if (!s->gets) reply_bulk(out, item_text(s, &s->item[i]));
-        for (uint32_t g = 0; g < s->gets; g++)
+        for (uint32_t g = 0; g < s->gets && !s->view->missed; g++)
             look_up(s, &s->get[g], &s->item[i], &value) ? reply_bulk(out, value) : reply_nil(out);
     }
 }
@@ -268,7 +276,7 @@ static void store_items(struct sort *s, uint64_t from, uint64_t count, struct re
     collection_new(s->view, &o, OBJECT_LIST, &c);
     for (uint64_t i = from; i < from + count && !s->view->missed; i++) {
         if (!s->gets) append(&c.map[0], item_text(s, &s->item[i]));
-        for (uint32_t g = 0; g < s->gets; g++)
+        for (uint32_t g = 0; g < s->gets && !s->view->missed; g++)
             append(&c.map[0],
                    look_up(s, &s->get[g], &s->item[i], &value) ? value : (struct bytes){0});
     }
@@ -285,8 +293,10 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
         sorts = s->alpha = true, s->has_by = false;
     cut(s, size, &from, &count);
     if (!view_sorts(s->view, sorts ? size : count)) return;
+    if (!view_work(s->view, count * s->gets * GET_NS)) return;
     if (sorts) {
         load(s, c, 0, size, false);
+        if (s->view->missed) return;
         for (uint32_t g = 0; g < s->gets && count == size; g++)
             (void)touch(s, &s->get[g], 0, s->items); /* with those of BY */
         if (s->has_by) (void)touch(s, &s->by, 0, s->items);
@@ -295,6 +305,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
         qsort_r(s->item, s->items, sizeof *s->item, compare, s);
     } else {
         load(s, c, from, count, s->desc);
+        if (s->view->missed) return;
         from = 0;
     }
     for (uint32_t g = 0; g < s->gets; g++) (void)touch(s, &s->get[g], from, s->items ? count : 0);
@@ -305,6 +316,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
 
 static bool is_sortable(uint8_t type)
 {
+    if (MUTANT(MUTANT_SORT_HASH) && type == OBJECT_HASH) return true;
     return type == OBJECT_NONE || type == OBJECT_LIST || type == OBJECT_SET || type == OBJECT_ZSET;
 }
 

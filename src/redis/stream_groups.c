@@ -558,7 +558,7 @@ static void claim_idle(struct stream *s, const struct stream_group *g, struct cl
     struct stream_pending p;
     struct elements_place entry;
     struct buf claimed = {0}, deleted = {0};
-    struct reply some = {&claimed, out->version}, none = {&deleted, out->version};
+    struct reply some = reply_part(out, &claimed), none = reply_part(out, &deleted);
     size_t answers = 0, gone = 0;
     int64_t tries = c->count * LOOKED_AT;
     bool more = next_pending(s, g, c->from, &p);
@@ -578,9 +578,9 @@ static void claim_idle(struct stream *s, const struct stream_group *g, struct cl
     reply_array(out, 3);
     stream_reply_id(more ? p.id : (struct stream_id){0}, out);
     reply_array(out, answers);
-    buf_append_bytes(out->out, buf_bytes(&claimed));
+    reply_append_part(out, &claimed);
     reply_array(out, gone);
-    buf_append_bytes(out->out, buf_bytes(&deleted));
+    reply_append_part(out, &deleted);
     buf_deinit(&claimed), buf_deinit(&deleted);
 }
 

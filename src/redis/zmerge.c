@@ -98,6 +98,7 @@ static bool open_sources(struct view *v, const struct bytes *keys, struct merge 
         if (o.type != OBJECT_NONE && o.type != OBJECT_SET && o.type != OBJECT_ZSET)
             return reply_error(out, ERR_WRONGTYPE), false;
     }
+    if (!view_allocates(v, m->source_count * sizeof *m->sources)) return false;
     m->sources = mem_zalloc(m->source_count * sizeof *m->sources);
     m->order = mem_alloc(m->source_count * sizeof *m->order);
     for (uint32_t i = 0; i < m->source_count; i++) {
@@ -178,7 +179,7 @@ static void add(struct merge *m, struct zset_entry x)
 }
 
 /* Those of the first source that all others have, or none has. */
-static void filter(struct merge *m)
+static void filter(struct view *v, struct merge *m)
 {
     struct elements *first = &m->order[0]->c.map[0];
     struct elements_place p;
@@ -192,7 +193,7 @@ static void filter(struct merge *m)
             stays = there == (m->op == INTER);
             if (there && stays) x.score = aggregated(m->aggregate, x.score, score);
         }
-        if (stays) add(m, x);
+        if (stays && view_allocates(v, sizeof x)) add(m, x);
     }
 }
 
@@ -200,6 +201,8 @@ struct named {
     struct zset_entry x;
     size_t turn;
 };
+
+#define UNION_BYTES (sizeof(struct zset_entry) + sizeof(struct named)) /* for each member */
 
 static int by_member(const void *a, const void *b)
 {
@@ -249,7 +252,8 @@ static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const c
         met += size_of(m->order[i]) < walked ? size_of(m->order[i]) : walked;
     }
     if (!view_sorts(v, m->limit < met ? m->limit : met)) return false;
-    m->op == UNION ? unite(m) : filter(m);
+    if (m->op == UNION && !view_allocates(v, met * UNION_BYTES)) return false;
+    m->op == UNION ? unite(m) : filter(v, m);
     if (m->count) qsort(m->entries, m->count, sizeof *m->entries, zset_compare);
     return !v->missed;
 }

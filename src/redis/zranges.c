@@ -234,6 +234,7 @@ static void cmd_zrangestore(struct view *v, const struct cmd_args *a, struct rep
         return;
     struct span s = find(&c.map[0], &r);
     zset_expect(&c, s.count);
+    if (!view_allocates(v, s.count * sizeof(struct zset_entry))) return collection_end(&c);
     struct zset_entry *entries = mem_alloc((s.count + 1) * sizeof *entries);
     bool more = s.count && elements_at(&c.map[0], s.from, &p);
     for (; more && n < s.count; more = elements_next(&c.map[0], &p)) entries[n++] = zset_at(&p);

@@ -169,6 +169,7 @@ static bool index_fill(struct collection *c, const struct zset_entry *entries, s
     uint8_t score[8];
     bool ok = true;
     if (!view_sorts(e->rows->view, count)) return false;
+    if (!view_allocates(e->rows->view, count * sizeof(struct hashed))) return false;
     struct hashed *all = mem_alloc(count * sizeof *all);
     for (size_t i = 0; i < count; i++)
         all[i] = (struct hashed){hash64(entries[i].member, 0), &entries[i]};
@@ -259,6 +260,8 @@ static bool remove_most(struct collection *c, uint64_t from, uint64_t count)
     struct elements *e = &c->map[0];
     struct elements_place p;
     ASSERT(!c->rows.changed.count && !e->own.data);
+    if (!view_allocates(e->rows->view, (e->count - count) * sizeof(struct zset_entry)))
+        return false;
     struct zset_entry *entries = mem_alloc((e->count - count + 1) * sizeof *entries);
     size_t n = 0;
     bool more = elements_at(e, from ? 0 : count, &p);
@@ -290,7 +293,7 @@ bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
     if (count > e->count / 2) return remove_most(c, from, count);
     bool more = c->map[1].count && !MUTANT(MUTANT_ZSET_INDEX) && elements_at(e, from, &p);
     for (uint64_t n = count; more && n; more = elements_next(e, &p), n--)
-        buf_blob(&members, collection_member(p.key));
+        if (view_allocates(e->rows->view, p.key.size)) buf_blob(&members, collection_member(p.key));
     struct reader r = reader_of(buf_bytes(&members));
     bool ok = !e->rows->view->missed && elements_remove(e, from, count);
     while (ok && reader_left(&r)) ok = index_remove(c, reader_blob(&r));

@@ -292,7 +292,8 @@ static void cmd_zrevrank(struct view *v, const struct cmd_args *a, struct reply 
 
 /* ---- ZRANDMEMBER ---- */
 
-#define DRAW_NS 100 /* a member of a small set, or so */
+#define DRAW_NS    100 /* a member of a small set, or so */
+#define DRAW_BYTES 32  /* of memory for each rank that is taken */
 
 /* Different ranks: the i-th choice is among n - count + i + 1, and where that is taken it is the
  * last of them (Floyd's way: Bentley, "A sample of brilliance", CACM 1987). */
@@ -311,11 +312,12 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
     struct elements_place p;
     struct map taken = {0};
     struct buf items = {0};
-    struct reply reply = {&items, out->version};
+    struct reply reply = reply_part(out, &items);
     bool repeat = count < 0;
     uint64_t n = (uint64_t)(repeat ? -count : count), i = 0;
     if (!e->count || (!repeat && n > e->count)) n = e->count;
     if (!view_work(v, n * DRAW_NS)) return;
+    if (!repeat && n < e->count && !view_allocates(v, n * DRAW_BYTES)) return;
     zset_expect(c, n);
     for (; i < n && items.size <= ARGS_RANDOM_BYTES; i++) {
         uint64_t rank = n == e->count && !repeat ? i
@@ -329,7 +331,7 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
         reply_error(out, ERR_RANDOM_BYTES);
     } else {
         zset_reply_head(out, n, scores);
-        buf_append_bytes(out->out, buf_bytes(&items));
+        reply_append_part(out, &items);
     }
     map_deinit(&taken);
     buf_deinit(&items);
@@ -397,7 +399,7 @@ static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *ou
     struct collection c;
     struct scan_options options;
     struct buf items = {0};
-    struct reply reply = {&items, out->version};
+    struct reply reply = reply_part(out, &items);
     uint64_t cursor;
     size_t count = 0;
     if (!scan_cursor_parse(a->v[2], &cursor, out) || !zset_get(v, a->v[1], &c, out)) return;

@@ -71,6 +71,14 @@ static bool take_args(struct script_engine *e, lua_State *L, uint32_t count)
     return true;
 }
 
+/* One Lua string can be passed thousands of times, and a command may copy each argument. */
+static bool args_fit(const struct script_engine *e, const struct cmd_args *a)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < a->count; i++) size += a->v[i].size;
+    return size <= e->limits.memory;
+}
+
 struct touching {
     struct view *view;
     bool writes;
@@ -145,6 +153,8 @@ static int call(lua_State *L, bool raise)
         return call_error(L, raise,
                           "ERR Lua redis lib command arguments must be strings or integers");
     struct cmd_args a = {e->args, count};
+    if (!args_fit(e, &a))
+        return call_error(L, raise, "ERR the arguments are larger than a script's memory limit");
     const struct command *c = command_find(&a, NULL);
     struct reply out = {&e->reply, e->version};
     engine_charge(e, L, 20);

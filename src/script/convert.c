@@ -324,7 +324,7 @@ static void put_value(struct writer *w, int at)
     lua_State *L = w->L;
     struct view *v = w->e->view;
     engine_charge(w->e, L, 2);
-    if (w->out->out->size > w->e->out_max) {
+    if (v->refused || w->out->out->size > w->e->out_max) {
         v->refused = VIEW_REPLY_TOO_LARGE;
         v->missed = true;
         (void)engine_end(w->e, L, END_VIEW);

@@ -177,12 +177,18 @@ static struct bytes string_of(lua_State *L, int at)
     return bytes_of(text, size);
 }
 
-/* Name at -2, {callback, flags, description} at -1. */
+/* Name at -2, {callback, flags, description} at -1. Many functions may share one long description
+ * in Lua, but each gets a copy here, so the size is checked first. */
 static void put_function(lua_State *L, struct buf *out)
 {
     int entry = lua_gettop(L);
     lua_rawgeti(L, entry, 2);
     lua_rawgeti(L, entry, 3);
+    if (out->size + string_of(L, -1).size > SCRIPT_ROWS_MAX) {
+        lua_pushfstring(L, "ERR the descriptions of the library's functions are larger than %d MiB",
+                        (int)(SCRIPT_ROWS_MAX >> 20));
+        (void)lua_error(L);
+    }
     script_function_put(out, &(struct script_function){.name = string_of(L, entry - 1),
                                                        .flags = (uint8_t)lua_tointeger(L, -2),
                                                        .description = string_of(L, -1)});

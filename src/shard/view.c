@@ -12,8 +12,9 @@
 #define EFFECTS_SPARE 4 /* times as much may be written, if most of it is written over */
 #define INDEX_FROM    8 /* fewer writes are searched one by one */
 #define ROW_NS        300
-#define BYTES_OF_NS   8 /* that are read */
-#define WRITE_NS      4 /* for a byte, with all that follows from it in the turn */
+#define ROW_BYTES     4096 /* ROW_NS covers a row up to this size */
+#define BYTES_OF_NS   8    /* that are read */
+#define WRITE_NS      4    /* for a byte, with all that follows from it in the turn */
 
 void view_init(struct view *v)
 {
@@ -62,6 +63,8 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->work_max = UINT64_MAX;
     v->reply = NULL;
     v->reply_lacks = 0;
+    v->memory = 0;
+    v->memory_max = SIZE_MAX;
     v->watch = NULL;
     v->locks = NULL;
     v->scripts = NULL;
@@ -155,6 +158,29 @@ bool view_reply_takes(struct view *v, const struct buf *out, size_t size)
         v->reply_lacks = size;
     }
     return !v->missed;
+}
+
+bool view_allocates(struct view *v, size_t size)
+{
+    v->memory += size;
+    if (MUTANT(MUTANT_MEMORY_UNCHECKED)) return !v->missed;
+    /* After a missed row a command may compute meaningless sizes, and it runs again anyway. After a
+     * key that is not locked yet it goes on to announce more keys, and that must end too. */
+    if (v->memory > v->memory_max && (!v->missed || v->untouched)) {
+        view_refuse(v, VIEW_MEMORY);
+        v->untouched = false;
+    }
+    return !v->missed;
+}
+
+bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
+{
+    if (out != v->reply) return view_allocates(v, size);
+    size_t end = MUTANT(MUTANT_REPLY_UNCHECKED) ? 0 : out->size + size;
+    if (end <= VIEW_REPLY_SLACK || end - VIEW_REPLY_SLACK <= v->reply_max) return true;
+    if (!v->missed) view_refuse(v, VIEW_REPLY_TOO_LARGE);
+    v->reply_lacks += size;
+    return false;
 }
 
 /* Asked before each value that is read, since what is read is what makes replies grow, and takes
@@ -460,7 +486,13 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
     }
     if (v->wiped) return VIEW_ABSENT;
     enum view_result r = v->source.get(v->source.ctx, key, value);
-    return r == VIEW_MISS ? view_miss(v, key, (struct bytes){0}, false) : r;
+    if (r == VIEW_MISS) return view_miss(v, key, (struct bytes){0}, false);
+    /* Without this, a walk over long elements would stay on the event loop and hold them all. */
+    if (r == VIEW_FOUND && value->size > ROW_BYTES && !view_work(v, value->size / BYTES_OF_NS)) {
+        *value = (struct bytes){0};
+        return VIEW_MISS;
+    }
+    return r;
 }
 
 static int order_compare(const void *a, const void *b, void *ctx)

@@ -16,6 +16,9 @@
  * A view counts roughly how long its command computes, where the runner sets a bound (work_max):
  * beyond it the view refuses (VIEW_LONG), and the runner has the command done elsewhere.
  *
+ * A command declares working memory whose size depends on its arguments or on stored data before it
+ * allocates that memory (view_allocates). Beyond memory_max the view refuses.
+ *
  * A script's commands may have keys that nobody named before it ran. Each is announced by
  * view_touch, so that the runner can look whether it is locked, or lock it. */
 #ifndef SYNOD_SHARD_VIEW_H
@@ -42,6 +45,7 @@ enum view_refusal {
     VIEW_NO_RUN_IDS, /* a collection needs a run id that the cluster's level does not allow */
     VIEW_NO_OBJIDS,  /* the group has used all object ids */
     VIEW_WAITS, /* there is nothing for it yet: once one of its keys is written (redis/await.h) */
+    VIEW_MEMORY, /* the command needs more working memory than memory_max */
 };
 
 struct view;
@@ -102,7 +106,8 @@ struct view {
     uint64_t leadership;     /* this leader's, and no other's */
     const struct buf *reply; /* watched while the command reads: refused beyond reply_max bytes. */
     size_t reply_max;        /* NULL after view_begin: not watched */
-    size_t reply_lacks;      /* bytes that were refused by view_reply_takes */
+    size_t reply_lacks;      /* bytes that were refused by view_reply_takes or view_reply_grows */
+    size_t memory, memory_max; /* bytes of working memory; view_begin sets no bound (SIZE_MAX) */
     struct script_runner *scripts; /* the runner's, for EVAL and its like; NULL after view_begin */
     struct content_ahead *ahead; /* what of the command is written already; NULL after view_begin */
     const struct made_ahead *taken; /* the same of effects that were made elsewhere */
@@ -164,6 +169,19 @@ static inline bool view_sorts(struct view *v, uint64_t count)
 {
     return view_work(v, count * 25 * (uint64_t)(64 - __builtin_clzll(count | 1)));
 }
+/* Declares `size` bytes of working memory before they are allocated. They count until view_frees,
+ * or until the command ends (command_run). Returns false if the view has missed or refuses. */
+bool view_allocates(struct view *v, size_t size);
+static inline void view_frees(struct view *v, size_t size)
+{
+    v->memory -= size;
+}
+/* Asked before a string of `size` bytes is appended to `out`, which is the reply or a temporary
+ * part of it. Returns false if the string must be left out, because the view refuses or has missed.
+ * The reply may pass its limit by VIEW_REPLY_SLACK, so that the runner learns the exact size of a
+ * small reply that did not fit. */
+#define VIEW_REPLY_SLACK (64u << 10)
+bool view_reply_grows(struct view *v, const struct buf *out, size_t size);
 /* Who may answer in parts should do so now. */
 static inline bool view_is_spent(const struct view *v)
 {

@@ -52,6 +52,7 @@ struct bytes lend(struct lent *l, struct bytes key, struct bytes value)
     memcpy(row->data, key.data, key.size);
     if (value.size) memcpy(row->data + key.size, value.data, value.size);
     map_put(&l->rows, hash, row);
+    l->bytes += sizeof *row + key.size + value.size;
     return bytes_of(row->data + key.size, value.size);
 }
 
@@ -66,6 +67,7 @@ void lent_free(struct lent *l)
             mem_free(row);
         }
     map_deinit(&l->rows);
+    l->bytes = 0;
 }
 
 struct away {
@@ -154,6 +156,13 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
         space_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, &found);
     *value = (struct bytes){0};
     if (r != ENGINE_FOUND) return result_of(a, r);
+    /* The copies stay until the whole request ends, an EXEC too, so they have a count of their own.
+     */
+    size_t needed = a->lent.bytes + found.size + a->view.memory;
+    if (needed > a->view.memory_max && !MUTANT(MUTANT_LENT_UNCHECKED)) {
+        view_refuse(&a->view, VIEW_MEMORY);
+        return VIEW_MISS;
+    }
     *value = lend(&a->lent, key, found);
     return VIEW_FOUND;
 }
@@ -206,7 +215,7 @@ static void run(void *ctx)
     buf_clear(&a->wanted);
     a->barred = is_barred(a);
     if (a->barred || a->failed) return;
-    a->id.seq ? command_run(r->command, v, &r->args, &out) : r->command->fn(v, &r->args, &out);
+    command_run(r->command, v, &r->args, &out);
     if (!v->missed) view_compact(v);
     lent_free(&a->lent); /* the reply may wait for long */
     a->reply_wants = seat_reply_wants(v, 0);

@@ -222,6 +222,7 @@ void ahead_free(struct request *r);
  * collection comes to the same row again and again. {0}: none */
 struct lent {
     struct map rows; /* by hash64(key, 0) */
+    size_t bytes;    /* allocated for all rows */
 };
 bool lent_before(const struct lent *l, struct bytes key, struct bytes *value);
 struct bytes lend(struct lent *l, struct bytes key, struct bytes value); /* not lent before */

@@ -235,6 +235,14 @@ static inline uint8_t node_databases(const struct node *n)
     if (node_level(n) < DATABASE_LEVEL) return 1;
     return n->config.databases ? n->config.databases : DATABASE_COUNT;
 }
+/* Bytes of working memory for one command: the quarter of the budget that is kept for work that has
+ * begun, but enough to compute the largest reply. */
+#define NODE_WORKING_MEMORY_MIN (128u << 20)
+static inline size_t node_working_memory(const struct node *n)
+{
+    uint64_t share = n->config.budget_bytes / 4;
+    return share > NODE_WORKING_MEMORY_MIN ? (size_t)share : NODE_WORKING_MEMORY_MIN;
+}
 /* What a command needs to know of the cluster that it runs in, and of who asks (users_ticket). */
 static inline void node_equip(const struct node *n, uint32_t ticket, struct view *v)
 {
@@ -245,6 +253,7 @@ static inline void node_equip(const struct node *n, uint32_t ticket, struct view
     v->audience = n->audience;
     v->events = n->ring.events;
     v->tells_reads = n->stale.wanted;
+    v->memory_max = node_working_memory(n);
 }
 void node_log(struct node *n, enum log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -126,6 +126,9 @@ static bool type_parse(struct local *l, struct bytes word, unsigned *spared)
     return false;
 }
 
+#define LIST_IDS_MAX (4u << 20) /* bytes of the reply: a request may repeat an id a million times  \
+                                 */
+
 static bool list_ids(struct local *l, struct buf *text)
 {
     for (uint32_t i = 3; i < l->a->count; i++) {
@@ -136,6 +139,11 @@ static bool list_ids(struct local *l, struct buf *text)
         }
         struct client *c = client_by_id(l->n, (uint64_t)id);
         if (c) client_line(c, text);
+        if (text->size > LIST_IDS_MAX) {
+            reply_errorf(l->out, "ERR the reply would be larger than %u MiB; name fewer clients",
+                         LIST_IDS_MAX >> 20);
+            return false;
+        }
     }
     return true;
 }

@@ -151,6 +151,11 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
                      "ERR the command would write more than %zu KiB at once; nothing was changed, "
                      "do it in parts",
                      effects_max >> 10);
+    else if (v->refused == VIEW_MEMORY)
+        reply_errorf(out,
+                     "ERR the command needs more than %zu MiB of working memory; nothing was "
+                     "changed, do it in parts or raise node-memory",
+                     v->memory_max >> 20);
     else if (v->refused == VIEW_LONG)
         reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
                          "HSCAN), or with a shorter pattern");
