@@ -44,7 +44,7 @@ enum view_refusal {
     VIEW_LOCKED, /* set by the runner: a transaction has a key that was touched; once it is free */
     VIEW_NO_RUN_IDS, /* a collection needs a run id that the cluster's level does not allow */
     VIEW_NO_OBJIDS,  /* the group has used all object ids */
-    VIEW_WAITS, /* there is nothing for it yet: once one of its keys is written (redis/await.h) */
+    VIEW_WAITS,  /* there is nothing for it yet: once one of its keys is written (redis/await.h) */
     VIEW_MEMORY, /* the command needs more working memory than memory_max */
 };
 

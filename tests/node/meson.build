@@ -74,3 +74,6 @@ test('node_track', executable('test_track', 'test_track.c', 'cluster.c', planted
 
 test('node_outage', executable('test_outage', 'test_outage.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+
+test('node_commands', executable('test_commands', 'test_commands.c', 'cluster.c', planted, include_directories: test_inc,
+  link_with: grammar_lib, dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 300)

@@ -1,6 +1,9 @@
 /* Runs requests from standard input in a world (world.h), misses, checks and all, and writes the
  * raw replies to standard output. HELLO 2 and HELLO 3 change the version of RESP; the clock is the
- * machine's. differential.py holds it against redis-server. */
+ * machine's. differential.py and matrix.py compare it with redis-server.
+ *
+ * Two more words prepare keys. UNCHECKED before a request runs it once and without the world's
+ * checks. BACKDATE key gives the key an expiry in the past, and leaves it stored. */
 #include "redis/world.h"
 #include "script/engine.h"
 
@@ -52,7 +55,10 @@ static void resolve_function(struct world *w, struct bytes *name)
 static void resolve(struct world *w, struct script_engine *e, struct resp_args *args)
 {
     struct bytes body, *v = args->v;
+    static struct buf payload;
     if (args->count < 2) return;
+    if (args->count > 3 && bytes_equal_nocase(v[0], "restore"))
+        v[3] = world_restore_payload(w, v[3], &payload);
     bool reads = bytes_equal_nocase(v[0], "evalsha_ro");
     if ((reads || bytes_equal_nocase(v[0], "evalsha")) && script_engine_body(e, v[1], &body)) {
         v[0] = reads ? BYTES("EVAL_RO") : BYTES("EVAL");
@@ -68,14 +74,23 @@ static void resolve(struct world *w, struct script_engine *e, struct resp_args *
         v[i] = script_engine_body(e, v[i], &body) ? BYTES("+") : BYTES("-");
 }
 
+static struct bytes backdate(struct world *w, struct bytes key)
+{
+    w->now_ms -= 60000; /* until the next request */
+    return world_run_raw(w, (struct bytes[]){BYTES("pexpire"), key, BYTES("1")}, 3);
+}
+
 static struct bytes run(struct world *w, struct script_engine *e, struct resp_args *args)
 {
     if (args->count == 2 && bytes_equal_nocase(args->v[0], "hello")) {
         w->version = (uint8_t)(args->v[1].data[0] - '0');
         return BYTES("+OK\r\n");
     }
-    resolve(w, e, args);
-    return world_run_raw(w, args->v, args->count);
+    w->once = args->count > 1 && bytes_equal_nocase(args->v[0], "unchecked");
+    struct resp_args rest = {.v = args->v + w->once, .count = args->count - w->once};
+    if (rest.count == 2 && bytes_equal_nocase(rest.v[0], "backdate")) return backdate(w, rest.v[1]);
+    resolve(w, e, &rest);
+    return world_run_raw(w, rest.v, rest.count);
 }
 
 /* Runs every whole request in `in` and drops it. */

@@ -9,7 +9,17 @@ endforeach
 # The same random commands to redis-server and to ours; skipped where there is no redis-server.
 redis_drive = executable('redis_drive', 'drive.c', dependencies: [world_dep, script_dep])
 test('redis_differential', find_program('python3'), args: [files('differential.py'), redis_drive], suite: 'unit', timeout: 180)
+# Every command against every type and encoding, in each key position.
+test('redis_matrix', find_program('python3'), args: [files('matrix.py'), redis_drive], suite: 'unit', timeout: 300)
 
 # Prints docs/COMMANDS.md; with its path as argument, checks that it is up to date.
 redis_reference = executable('redis_reference', 'reference.c', dependencies: redis_dep)
 test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs' / 'COMMANDS.md', suite: 'unit')
+
+# Requests from the grammar of the command table. tools/fuzz runs the same sessions under libFuzzer.
+grammar_lib = static_library('grammar', 'grammar.c', include_directories: test_inc, dependencies: redis_dep)
+heap_dep = declare_dependency(sources: files('heap.c'),
+  link_args: '-Wl,--wrap=mem_alloc,--wrap=mem_zalloc,--wrap=mem_realloc,--wrap=mem_dup,--wrap=mem_free')
+test('redis_fuzz', executable('test_fuzz', 'test_fuzz.c', 'session.c', planted, link_with: grammar_lib,
+  dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit', timeout: 300)
+test('redis_memory', executable('test_memory', 'test_memory.c', planted, dependencies: [world_dep, script_dep, heap_dep]), suite: 'unit')

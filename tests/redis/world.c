@@ -1,8 +1,10 @@
 #include "redis/world.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "rdb/read.h"
 #include "redis/collection.h"
 #include "redis/content.h"
+#include "redis/dump.h"
 #include "redis/zset.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
@@ -186,9 +188,25 @@ void world_apply(struct world *w, struct bytes effects)
 
 /* ---- running ---- */
 
+static uint64_t one_listener(const struct audience *a, struct view *v, uint8_t kind,
+                             struct bytes channel)
+{
+    (void)a, (void)v, (void)kind, (void)channel;
+    return 1;
+}
+
+static void set_limits(struct view *v, const struct world_limits *limits, const struct buf *reply)
+{
+    if (limits->reply) v->reply = reply, v->reply_max = limits->reply;
+    if (limits->effects) v->effects_max = limits->effects;
+    if (limits->memory) v->memory_max = limits->memory;
+    if (limits->work_ns) v->work_max = limits->work_ns;
+}
+
 static void evaluate(struct world *w, const struct command *c, const struct cmd_args *a,
                      struct buf *out)
 {
+    static const struct audience audience = {one_listener};
     static const struct view_source vtable = {source_get, source_range, NULL};
     struct view_source source = vtable;
     struct reply reply = {out, w->version};
@@ -200,7 +218,32 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     w->view.scripts = w->scripts;
     w->view.user = w->user;
     w->view.level = w->level;
-    c->fn(&w->view, a, &reply);
+    w->view.events = w->events;
+    if (w->events) w->view.audience = &audience;
+    set_limits(&w->view, &w->limits, out);
+    command_run(c, &w->view, a, &reply);
+}
+
+bool world_try(struct world *w, const struct cmd_args *a, struct world_limits limits,
+               struct buf *reply)
+{
+    struct world_limits usual = w->limits;
+    w->limits = limits;
+    evaluate(w, command_find(a, NULL), a, reply);
+    w->limits = usual;
+    assert_int_equal(w->view.missed, w->view.refused != VIEW_ALLOWED);
+    return !w->view.refused;
+}
+
+struct bytes world_restore_payload(const struct world *w, struct bytes payload, struct buf *out)
+{
+    char error[RDB_ERROR_MAX];
+    buf_clear(out);
+    buf_u8(out, rdb_payload_check(payload) ? RESTORE_COMMANDS : RESTORE_E_SUM);
+    if (out->data[0] == RESTORE_COMMANDS &&
+        !rdb_payload_commands(payload, w->now_ms, COMMAND_VALUE_MAX, out, error))
+        out->data[0] = RESTORE_E_FORMAT;
+    return buf_bytes(out);
 }
 
 /* Again from the start until nothing is missing: replies and effects must not know the difference.
@@ -212,6 +255,7 @@ static void evaluate_with_misses(struct world *w, const struct command *c, const
     w->misses = 0;
     evaluate(w, c, a, &w->second);
     while (w->view.missed) {
+        assert_int_equal(w->view.refused, VIEW_ALLOWED);
         assert_true(w->misses < 100000); /* else the command asks for the same thing for ever */
         fetch(w);
         evaluate(w, c, a, &w->second);
@@ -240,9 +284,10 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
             command_command(&a, &reply);
         else
             reply_errorf(&reply, "ERR '%s' needs a node", c->name);
+    } else if (!world_try(w, &a, w->limits, &w->first)) {
+        buf_clear(&w->first);
+        reply_error(&reply, WORLD_REFUSED);
     } else {
-        evaluate(w, c, &a, &w->first);
-        assert_false(w->view.missed);
         buf_clear(&w->effects);
         buf_append_bytes(&w->effects, buf_bytes(&w->view.effects));
         if (!w->once) evaluate_with_misses(w, c, &a);
@@ -250,7 +295,7 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count)
         world_apply(w, buf_bytes(&w->effects));
         w->position++;
         w->seed++;
-        if (!w->once) world_check(w);
+        if (!w->once && w->wrote) world_check(w);
     }
     assert_int_equal(resp_reply_size(buf_bytes(&w->first)), w->first.size);
     return buf_bytes(&w->first);
@@ -400,6 +445,16 @@ size_t world_rows(const struct world *w, uint8_t kind)
     return n;
 }
 
+/* As world_rows for KEYS_EXPIRY or KEYS_FIELDS, in all databases. */
+static size_t due_rows(const struct world *w, uint8_t kind)
+{
+    size_t n = world_rows(w, kind);
+    for (size_t i = 0; i < w->count; i++)
+        if (row_kind(&w->rows[i]) == KEYS_DB_DUE)
+            n += keys_due_of(buf_bytes(&w->rows[i].key)).kind == kind;
+    return n;
+}
+
 static size_t rows_below(const struct world *w, struct bytes prefix)
 {
     size_t from = row_find(w, prefix), i = from;
@@ -426,7 +481,7 @@ static uint64_t pack_count(struct bytes pack)
 }
 
 /* Returns the number of its rows. */
-static size_t collection_check(struct world *w, const struct object *o)
+static size_t collection_check(struct world *w, const struct object *o, uint8_t db)
 {
     struct collection c;
     struct buf key = {0};
@@ -443,7 +498,7 @@ static size_t collection_check(struct world *w, const struct object *o)
     struct elements_place p;
     if (o->type == OBJECT_HASH && c.map[1].count) {
         assert_true(elements_at(&c.map[1], 0, &p));
-        keys_fields(&key, o->slot, 0, be64_get(p.key.data), o->key);
+        keys_fields(&key, o->slot, db, be64_get(p.key.data), o->key);
         assert_true(row_is(w, row_find(w, buf_bytes(&key)), buf_bytes(&key)));
     }
     if (o->type == OBJECT_ZSET) assert_true(zset_sound(&c));
@@ -465,13 +520,14 @@ void world_check(struct world *w)
         if (i)
             assert_true(bytes_compare(buf_bytes(&w->rows[i - 1].key), buf_bytes(&w->rows[i].key)) <
                         0);
-        if (row_kind(&w->rows[i]) != KEYS_META) continue;
+        if (!keys_is_meta(buf_bytes(&w->rows[i].key))) continue;
+        uint8_t kind = row_kind(&w->rows[i]), db = kind == KEYS_META ? 0 : kind - KEYS_DB_META;
         metas++;
         assert_true(object_decode(buf_bytes(&w->rows[i].key), buf_bytes(&w->rows[i].value), &o));
         assert_int_equal(o.slot, slot_of(o.key));
         if (o.expire_ms >= 0) {
             expiries++;
-            keys_expiry(&key, o.slot, 0, (uint64_t)o.expire_ms, o.key);
+            keys_expiry(&key, o.slot, db, (uint64_t)o.expire_ms, o.key);
             assert_true(row_is(w, row_find(w, buf_bytes(&key)), buf_bytes(&key)));
         }
         if (o.type == OBJECT_STRING && o.objid == 0) continue;
@@ -484,7 +540,7 @@ void world_check(struct world *w)
             continue;
         }
         if (o.maps) {
-            elements += collection_check(w, &o);
+            elements += collection_check(w, &o, db);
             continue;
         }
         if (o.objid == 0) {
@@ -496,13 +552,13 @@ void world_check(struct world *w)
         assert_true(o.count > 0);
         elements += o.count;
     }
-    assert_int_equal(world_rows(w, KEYS_EXPIRY), expiries);
+    assert_int_equal(due_rows(w, KEYS_EXPIRY), expiries);
     assert_int_equal(world_rows(w, KEYS_SUB), elements);
     size_t once = world_rows(w, KEYS_ONCE);
     assert_int_equal(world_rows(w, KEYS_ONCE_EXPIRY), once);
     size_t system =
         world_rows(w, KEYS_SYSTEM) + world_rows(w, KEYS_SCRIPT) + world_rows(w, KEYS_JOB);
-    size_t due = world_rows(w, KEYS_FIELDS); /* some may be of keys that are gone */
+    size_t due = due_rows(w, KEYS_FIELDS); /* some may be of keys that are gone */
     assert_int_equal(metas + expiries + elements + due + 2 * once + system, w->count);
     for (uint32_t s = 0; s < SLOT_COUNT; s++) {
         assert_true(w->keys_of_slot[s] >= 0);

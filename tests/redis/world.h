@@ -22,6 +22,14 @@ struct world_fetch {
     struct buf lo, hi; /* hi empty: one key */
 };
 
+/* The limits that a node sets on a view (shard/view.h); 0: none. */
+struct world_limits {
+    size_t reply, effects, memory; /* bytes */
+    uint64_t work_ns;
+};
+
+#define WORLD_REFUSED "ERR refused by a limit"
+
 struct world {
     struct world_row *rows; /* rising by key */
     size_t count, capacity;
@@ -34,6 +42,8 @@ struct world {
     struct script_runner *scripts; /* what runs scripts; NULL at first: nothing does */
     const struct user *user;       /* who runs the commands; NULL at first: has all rights */
     uint8_t level;                 /* of the cluster; the highest at first */
+    struct world_limits limits;    /* a command beyond them is answered with WORLD_REFUSED */
+    uint16_t events;               /* keyspace notifications (redis/events.h); none at first */
     bool once;                     /* leave the second run and the checks out (for speed) */
     bool wrote;                    /* the last command had effects */
     uint32_t misses;               /* the last command's, in its second run */
@@ -70,6 +80,12 @@ void world_add(struct world *w, const char *line, const char *prefix, int from, 
 const char *world_run_args(struct world *w, struct bytes *v, uint32_t count);
 /* The same; returns the raw reply. */
 struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count);
+/* Evaluates a data command once under other limits, and discards its effects. Returns false if the
+ * view refused; otherwise `reply` holds the raw reply. */
+bool world_try(struct world *w, const struct cmd_args *a, struct world_limits limits,
+               struct buf *reply);
+/* Converts RESTORE's payload as the client's node does (redis/dump.h). The result lies in `out`. */
+struct bytes world_restore_payload(const struct world *w, struct bytes payload, struct buf *out);
 /* One raw reply as text in the notation above, appended to `out`. */
 void world_text(struct bytes reply, struct buf *out);
 

@@ -1,0 +1,12 @@
+/* Measures how many bytes are allocated at a time through base/mem.h, in a program with one thread.
+ * The program must be linked with --wrap for each function that heap.c wraps. */
+#ifndef SYNOD_TESTS_REDIS_HEAP_H
+#define SYNOD_TESTS_REDIS_HEAP_H
+
+#include <stddef.h>
+
+void heap_mark(void);
+/* The highest number of allocated bytes since heap_mark, less the number at that moment. */
+size_t heap_peak(void);
+
+#endif

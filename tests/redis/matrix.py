@@ -1,0 +1,301 @@
+#!/usr/bin/env python3
+"""Every command of the table against every type and encoding, in each key position.
+
+    matrix.py DRIVE [COMMAND ...]
+
+The list of commands comes from the table (COMMAND), and the test fails if one with keys has no template in matrix_templates.py. For each
+template and each of its keys in turn, that key is put into every state of STATES. Then each number that is marked # is replaced by
+extreme ones. The reply and the keys' contents afterwards must equal those of redis-server 7.0, and an expired key must behave like a
+missing one. Commands that Redis 7.0 lacks get the second check, and the driver's own (world.h).
+"""
+import hashlib
+import re
+import shutil
+import sys
+
+import differential
+from differential import Error, encode
+from matrix_templates import NEEDS_A_NODE, TEMPLATES, WITHOUT_KEYS
+
+EXTREMES = [b"0", b"-1", b"2147483648", b"-2147483649", b"4294967296", b"4611686018427387904", b"9223372036854775807",
+            b"-9223372036854775807", b"-9223372036854775808", b"18446744073709551615", b"1e308", b"-inf", b"nan", b""]
+LARGE = 140  # elements: several rows in synod, and no listpack in Redis
+LONG = b"x" * 600  # an element with a row of its own
+
+SCRIPT = b"return redis.pcall('strlen', KEYS[1])"
+LIBRARY = (b"#!lua name=matrix\nredis.register_function{function_name='length', flags={'no-writes'}, "
+           b"callback=function(keys) return redis.pcall('strlen', keys[1]) end}")
+WORDS = {"SCRIPT": SCRIPT, "SHA": hashlib.sha1(SCRIPT).hexdigest().encode(), "PAYLOAD": b"\x00\xc0\n\n\x00n\x9fWE\x0e\xaec\xbb"}
+
+# The contents of keys, in a form that both servers must agree on.
+CONTENTS = b"""
+local function sorted(t) table.sort(t) return t end
+local function text(t)
+    if type(t) ~= 'table' then return tostring(t) end
+    local parts = {}
+    for i, x in ipairs(t) do parts[i] = text(x) end
+    return '[' .. table.concat(parts, ' ') .. ']'
+end
+local read = {
+    none = function(k) return '' end,
+    string = function(k)
+        local s = redis.call('getrange', k, 0, 99)
+        local count = s:sub(1, 4) == 'HYLL' and redis.pcall('pfcount', k)
+        return type(count) == 'number' and count or {redis.call('strlen', k), redis.call('bitcount', k), s, redis.call('getrange', k, -99, -1)}
+    end,
+    list = function(k) return redis.call('lrange', k, 0, -1) end,
+    set = function(k) return sorted(redis.call('smembers', k)) end,
+    hash = function(k)
+        local all, pairs = redis.call('hgetall', k), {}
+        for i = 1, #all, 2 do pairs[#pairs + 1] = all[i] .. '=' .. all[i + 1] end
+        return sorted(pairs)
+    end,
+    zset = function(k)
+        local all = redis.call('zrange', k, 0, -1, 'withscores')
+        for i = 2, #all, 2 do all[i] = string.format('%.17g', all[i] + 0) end
+        return all
+    end,
+    stream = function(k) return {redis.call('xrange', k, '-', '+'), redis.call('xinfo', 'groups', k)} end,
+}
+local all = {}
+for i, k in ipairs(KEYS) do
+    local kind = redis.call('type', k).ok
+    all[i] = text({kind, redis.call('pttl', k) >= 0, read[kind](k)})
+end
+return all
+"""
+STREAM = (b"for i = 1, ARGV[1] do redis.call('xadd', KEYS[1], i .. '-1', 'field', i) end "
+          b"redis.call('xgroup', 'create', KEYS[1], 'g', 0, 'mkstream') redis.call('xreadgroup', 'group', 'g', 'c', 'count', 2, 'streams', KEYS[1], '>')")
+
+
+def numbers(count, each=lambda n: [n]):
+    return [word for n in range(1, count + 1) for word in each(b"%d" % n)]
+
+
+def places(count):
+    return numbers(count, lambda n: [b"%g" % (int(n) ** 0.7), b"%g" % (int(n) ** 0.6), n])
+
+
+# (type, encoding): a command that makes such a key; None stands for the key.
+VALUES = {
+    ("string", "small"): [b"set", None, b"12"],
+    ("string", "empty"): [b"set", None, b""],
+    ("string", "large"): [b"setrange", None, b"70000", b"end"],
+    ("hyperloglog", "small"): [b"pfadd", None, b"a", b"b"],
+    ("hyperloglog", "large"): [b"set", None, b"HYLL" + b"\0" * 11 + b"\x80" + b"\x41\x10\x04" * 4096],  # dense, each register 1
+    ("hash", "small"): [b"hset", None] + numbers(3, lambda n: [n, n]),
+    ("hash", "large"): [b"hset", None, b"long", LONG] + numbers(LARGE, lambda n: [n, n]),
+    ("list", "small"): [b"rpush", None] + numbers(3),
+    ("list", "large"): [b"rpush", None] + numbers(LARGE) + [b"0" * 600],
+    ("set", "small"): [b"sadd", None] + numbers(3),
+    ("set", "large"): [b"sadd", None, LONG] + numbers(LARGE),
+    ("zset", "small"): [b"zadd", None] + numbers(3, lambda n: [n, n]),
+    ("zset", "large"): [b"zadd", None, b"0", LONG] + numbers(LARGE, lambda n: [n, n]),
+    ("geo", "small"): [b"geoadd", None] + places(3),
+    ("geo", "large"): [b"geoadd", None] + places(LARGE),
+    ("stream", "small"): [b"eval", STREAM, b"1", None, b"3"],
+    ("stream", "empty"): [b"eval", STREAM, b"1", None, b"0"],
+    ("stream", "large"): [b"eval", STREAM, b"1", None, b"60"],
+}
+MISSING = ("missing", "", False)
+STATES = [MISSING] + [(kind, size, expired) for kind, size in VALUES for expired in (False, True)
+                      if not (expired and (size == "empty" or kind in ("geo", "hyperloglog")))]
+
+
+class Template:
+    def __init__(self, kind, text):
+        self.kind, self.text = kind, text
+        words = text.split()
+        self.comparable = words[0] != "!"
+        words = words[not self.comparable:]
+        self.keys = {at: word[2:] or kind for at, word in enumerate(words) if re.fullmatch(r"K(:\w+)?", word)}
+        self.numbers = [at for at, word in enumerate(words) if re.match(r"#.", word)]
+        self.words = [b"k%d" % at if at in self.keys else word[1:].encode() if at in self.numbers else WORDS.get(word, word.encode())
+                      for at, word in enumerate(words)]
+
+    def name(self, table):
+        both = b"|".join(self.words[:2]).decode("latin1")
+        return both if both in table else self.words[0].decode()
+
+    def states(self, size="small"):
+        return {at: MISSING if kind == "missing" else (kind, size, False) for at, kind in self.keys.items()}
+
+    def cases(self):
+        """Yields the request, and the state of each key by its position. A missing key comes before the expired ones."""
+        for at in self.keys or [0]:
+            for state in STATES:
+                yield self.words, {**self.states(), at: state}
+        for at in self.numbers:
+            for size in ("small", "large"):
+                for number in EXTREMES:
+                    yield self.words[:at] + [number] + self.words[at + 1:], self.states(size)
+
+
+def split(text):
+    return [line.strip() for line in re.split(r"[;\n]", text) if line.strip()]
+
+
+def table_of(server):
+    """Name: (has keys, flags), for all commands and subcommands."""
+    rows = server.run([b"command"])
+    return {row[0].decode(): (bool(row[8]), row[2]) for top in rows for row in [top] + top[9]}
+
+
+class Server:
+    """Runs cases on the driver or on redis-server."""
+
+    def __init__(self, peer, is_driver):
+        self.peer, self.is_driver, self.setups, self.pending = peer, is_driver, {}, 0
+        for command in ([b"script", b"load", SCRIPT], [b"function", b"load", b"replace", LIBRARY]):
+            assert not isinstance(peer.run(command), Error)
+        self.contents = peer.run([b"script", b"load", CONTENTS])
+
+    def setup(self, at, state):
+        """The encoded commands that put a key into a state."""
+        if (at, state) not in self.setups:
+            kind, size, expired = state
+            key = b"k%d" % at
+            commands = [] if state == MISSING else [[key if word is None else word for word in VALUES[kind, size]]]
+            if expired:
+                commands = commands + [[b"backdate", key]] if self.is_driver else []
+            self.setups[at, state] = [encode([b"unchecked"] * self.is_driver + command) for command in commands]
+        return self.setups[at, state]
+
+    def begin(self, request, states, flags):
+        commands = [encode([b"unchecked"] * self.is_driver + [b"flushall"])]
+        commands += [command for at, state in states.items() for command in self.setup(at, state)]
+        self.pending = len(commands)
+        self.queued = "blocking" in flags and not self.is_driver  # inside MULTI, Redis does not wait
+        self.writes = "write" in flags
+        commands += [encode([b"multi"]), encode(request), encode([b"exec"])] if self.queued else [encode(request)]
+        if self.writes:
+            keys = [b"k%d" % at for at in states]
+            commands.append(encode([b"unchecked"] * self.is_driver + [b"evalsha", self.contents, b"%d" % len(keys)] + keys))
+        self.peer.send(b"".join(commands))
+
+    def finish(self):
+        """The reply, and the contents of the keys."""
+        for _ in range(self.pending + 2 * self.queued):
+            reply = self.peer.reply()
+            assert not isinstance(reply, Error), reply
+        reply = self.peer.reply()
+        return reply[0] if self.queued else reply, self.peer.reply() if self.writes else None
+
+
+def is_intended(ours, theirs, request):
+    """Differences in replies that differential.py does not meet."""
+    name = request[0]
+    if name in (b"dump", b"memory"):
+        return type(ours) is type(theirs)  # encodings and sizes are each server's own
+    if name in (b"blmove", b"brpoplpush") and theirs is None:
+        return ours == "nil array"  # Redis answers the same after a timeout, but not inside MULTI
+    if name == b"zrandmember" and request[2:] == [b"-3"] and isinstance(theirs, list):
+        return isinstance(ours, list) and len(ours) == len(theirs)
+    if name == b"scan":
+        return [b"%d" % ours[0], ours[2]] == theirs  # the driver gives a group's part of the reply, which a node completes
+    if name == b"dbsize":
+        return ours - theirs in (0, 1)  # as in Redis, an expired key counts until it is deleted; the reference never had it
+    if name == b"lcs" and "transient memory" in str(theirs):
+        return "transient memory" in str(ours)  # synod names its limit
+    return False
+
+
+def rejects_overflow(ours, request):
+    """Redis 7.0 lets these numbers overflow. synod rejects them."""
+    return isinstance(ours, Error) and (request[0] in (b"lpos", b"lrem") and b"-9223372036854775808" in request and "out of range" in ours
+                                        or request[0] == b"restore" and request[2] == b"9223372036854775807" and "expire time" in ours)
+
+
+def agree(ours, theirs, request):
+    if rejects_overflow(ours[0], request):
+        return True
+    command = [request[0].upper()] + request[1:]
+    same = differential.same(ours[0], theirs[0], command) or differential.forgive(ours[0], theirs[0], command)
+    return (same or is_intended(ours[0], theirs[0], request)) and ours[1] == theirs[1]
+
+
+def report(problem, request, states, *results):
+    print(f"not ok {b' '.join(word[:30] for word in request).decode('latin1')!r}: {problem}")
+    print("  keys: " + ", ".join(f"k{at} {'expired ' * expired}{size} {kind}" for at, (kind, size, expired) in states.items()))
+    for result in results:
+        print(f"  {result[0]!r:.200}, then {result[1]!r:.200}")
+
+
+def check(template, flags, ours, theirs):
+    """Returns the numbers of cases and of failures."""
+    cases = failures = 0
+    if_missing = None
+    for request, states in template.cases():
+        cases += 1
+        for server in filter(None, (ours, theirs)):
+            server.begin(request, states, flags)
+        try:
+            got = ours.finish()
+        except EOFError:
+            report("the driver crashed", request, states)
+            raise
+        expected = theirs.finish() if theirs else got
+        if request is template.words and cases % len(STATES) == 1:
+            if_missing = got
+        if not agree(got, expected, request):
+            report("synod (first) and redis-server differ", request, states, got, expected)
+        elif any(expired for _, _, expired in states.values()) and not theirs and not same_without_reference(got, if_missing, request):
+            report("an expired key (first) differs from a missing one", request, states, got, if_missing)
+        elif states == template.states() and request is template.words and isinstance(got[0], Error) and template.comparable:
+            report("the template is not a valid request", request, states, got)
+        else:
+            continue
+        failures += 1
+    return cases, failures
+
+
+def same_without_reference(a, b, request):
+    return request[0] in (b"xadd", b"scan", b"dbsize") or a == b  # a new id may be the time; the others count stored keys
+
+
+def check_coverage(templates, table, driver):
+    """Each command with keys has a template, and K marks exactly its keys."""
+    lacking = {name for name, (has_keys, _) in table.items() if has_keys} - {t.name(table) for t in templates} - NEEDS_A_NODE
+    for name in sorted(lacking):
+        print(f"not ok {name} has no template in matrix_templates.py")
+    wrong = [t for t in templates if t.keys and sorted(driver.run([b"command", b"getkeys"] + t.words)) != sorted(t.words[at] for at in t.keys)]
+    for template in wrong:
+        print(f"not ok K does not mark the keys of {template.text!r}")
+    return not lacking and not wrong
+
+
+def run(driver_path, redis, names):
+    templates = [Template(kind, text) for kind, texts in TEMPLATES.items() for text in split(texts)]
+    templates += [Template("string", text) for text in split(WITHOUT_KEYS)]
+    driver = differential.Driver(driver_path, 2)
+    table = table_of(driver)
+    covered = check_coverage(templates, table, driver)
+    ours, theirs = Server(driver, True), redis and Server(redis.connect(2), False)
+    known = table_of(theirs.peer) if theirs else {}
+    cases = compared = failures = 0
+    for template in templates:
+        name = template.name(table)
+        if names and name not in names:
+            continue
+        reference = theirs if template.comparable and name in known else None
+        count, failed = check(template, table[name][1], ours, reference)
+        cases, compared, failures = cases + count, compared + count * bool(reference), failures + failed
+    driver.stop()
+    print(f"{'not ok' if failures else 'ok'} {cases} cases of {len(templates)} templates, {compared} compared with redis-server, {failures} failed")
+    return covered and not failures
+
+
+def main():
+    redis = differential.Redis() if shutil.which("redis-server") else None
+    try:
+        usable = redis and redis.release() == (7, 0)
+        if not usable:
+            print("skip the comparison of replies: it needs redis-server 7.0")
+        return 0 if run(sys.argv[1], redis if usable else None, set(sys.argv[2:])) else 1
+    finally:
+        if redis:
+            redis.stop()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

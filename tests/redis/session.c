@@ -1,0 +1,133 @@
+#include "redis/session.h"
+#include "base/mem.h"
+#include "redis/events.h"
+#include "redis/heap.h"
+#include "redis/multi.h"
+#include "redis/walk.h"
+#include "redis/world.h"
+#include "script/engine.h"
+
+/* A node's limits, scaled down, so that a request of a few KiB can reach them. */
+#define LIMIT (256u << 10)
+static const struct world_limits usual = {LIMIT, LIMIT, LIMIT, .work_ns = 50 * 1000000};
+#define SCRIPT_LIMIT (4 * LIMIT)
+/* Buffers grow by doubling, a view may hold four times its effects, and a script has a reply of
+ * its own. A request that is not limited passes this bound many times over. */
+#define PEAK_MAX (16 * LIMIT)
+
+#define BATCH_MAX 4
+
+struct session {
+    struct grammar grammar;
+    struct world world;
+    struct session_stats *stats;
+    struct buf payload, reply, other_reply;
+    bool trace;
+};
+
+bool session_takes(const struct command *c)
+{
+    if (!c->fn) return c->parent && strcmp(c->parent, "command") == 0;
+    /* A node rewrites these before they are evaluated; tests/node/test_commands.c covers them. */
+    if (c->kind == CMD_IS_EVALSHA || c->kind == CMD_IS_FCALL || c->kind == CMD_IS_SCRIPT_EXISTS)
+        return false;
+    return !(c->flags & (CMD_SYSTEM | CMD_GROUP)) || strcmp(c->group, "scripting") == 0;
+}
+
+static struct cmd_args next_request(struct session *s)
+{
+    s->grammar.now_ms = s->world.now_ms;
+    struct cmd_args a = grammar_request(&s->grammar);
+    if (s->trace) grammar_print(&a);
+    if (a.count > 3 && bytes_equal(a.v[0], BYTES("restore")))
+        a.v[3] = world_restore_payload(&s->world, a.v[3], &s->payload);
+    return a;
+}
+
+/* One limit is so low that it interrupts many commands, each time at another point. */
+static struct world_limits tight_limits(struct grammar *g)
+{
+    struct world_limits l = usual;
+    uint32_t low = 1 + grammar_choose(g, 1u << (1 + grammar_choose(g, 15)));
+    switch (grammar_choose(g, 4)) {
+    case 0: l.reply = low; break;
+    case 1: l.effects = low; break;
+    case 2: l.memory = low; break;
+    default: l.work_ns = 10 * (uint64_t)low;
+    }
+    return l;
+}
+
+static void check_limits(struct session *s, const struct command *c, const struct cmd_args *a)
+{
+    buf_deinit(&s->reply);
+    heap_mark();
+    bool done = world_try(&s->world, a, usual, &s->reply);
+    size_t peak = heap_peak(), *most = &s->stats->peak_bytes[command_index(c)];
+    if (peak > *most) *most = peak;
+    if (peak > PEAK_MAX) {
+        grammar_print(a);
+        fail_msg("this request allocated %zu bytes at a time", peak);
+    }
+    if (!world_try(&s->world, a, tight_limits(&s->grammar), &s->other_reply)) {
+        s->stats->interrupted++;
+    } else if (done && !(c->flags & CMD_WALK) && !strstr(c->name, "scan") &&
+               !bytes_equal(buf_bytes(&s->reply), buf_bytes(&s->other_reply))) {
+        grammar_print(a);
+        fail_msg("this request has another reply under tight limits");
+    }
+}
+
+static struct bytes run(struct session *s, const struct cmd_args *a)
+{
+    const struct command *c = command_find(a, NULL);
+    if (!c || !command_arity_fits(c, a)) return world_run_raw(&s->world, a->v, a->count);
+    if (c->fn) check_limits(s, c, a);
+    struct bytes reply = world_run_raw(&s->world, a->v, a->count);
+    s->stats->succeeded[command_index(c)] += reply.data[0] != '-';
+    return reply;
+}
+
+/* A transaction, in the form in which a node sends it to a leader (redis/multi.h). */
+static void run_transaction(struct session *s)
+{
+    struct buf item[BATCH_MAX] = {0};
+    struct bytes v[3 + BATCH_MAX] = {BYTES("synod"), BYTES("exec"), BYTES("")};
+    uint32_t count = 1 + grammar_choose(&s->grammar, BATCH_MAX);
+    if (s->trace) fprintf(stderr, "the next %u are a transaction\n", count);
+    for (uint32_t i = 0; i < count; i++) {
+        struct cmd_args a = next_request(s);
+        multi_put_command(&item[i], &a);
+        v[3 + i] = buf_bytes(&item[i]);
+    }
+    (void)run(s, &(struct cmd_args){v, 3 + count});
+    for (uint32_t i = 0; i < count; i++) buf_deinit(&item[i]);
+}
+
+static void step(struct session *s)
+{
+    struct grammar *g = &s->grammar;
+    if (grammar_one_in(g, 16)) s->world.now_ms += 1 << grammar_choose(g, 18);
+    s->world.version = grammar_one_in(g, 2) ? 3 : 2;
+    s->stats->requests++;
+    if (grammar_one_in(g, 12)) return run_transaction(s);
+    struct cmd_args a = next_request(s);
+    grammar_note_reply(g, run(s, &a));
+}
+
+void session_run(struct bytes choices, struct session_stats *stats)
+{
+    struct session s = {.stats = stats, .trace = getenv("FUZZ_TRACE")};
+    struct script_engine *engine = script_engine_new(&(struct script_host){0});
+    script_engine_limits(engine)->memory = SCRIPT_LIMIT;
+    grammar_init(&s.grammar, choices, session_takes);
+    world_init(&s.world);
+    s.world.scripts = script_engine_runner(engine);
+    s.world.limits = usual;
+    if (grammar_one_in(&s.grammar, 4)) assert_true(events_parse(BYTES("KEA"), &s.world.events));
+    while (reader_left(&s.grammar.choices) && !s.grammar.choices.bad) step(&s);
+    buf_deinit(&s.payload), buf_deinit(&s.reply), buf_deinit(&s.other_reply);
+    world_deinit(&s.world);
+    grammar_deinit(&s.grammar);
+    script_engine_free(engine);
+}
