@@ -42,6 +42,7 @@ struct server {
     struct node *node;
     struct io_client inner; /* the node's turn, which ours wraps */
     struct guard guard;
+    char found[SERVER_FOUND_MAX * OPTION_ADDRESS_MAX]; /* the node reads this while it runs */
     char log[4096]; /* the file that standard output was at the start; empty: none */
 };
 
@@ -241,7 +242,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     static const enum host_backend backends[] = {[SERVER_IO_AUTO] = HOST_AUTO,
                                                  [SERVER_IO_URING] = HOST_URING,
                                                  [SERVER_IO_EPOLL] = HOST_EPOLL};
-    char found[SERVER_FOUND_MAX * OPTION_ADDRESS_MAX], path[4096];
+    char path[4096];
 
     s->host = host_new(&(struct host_options){.data_dir = o->data_dir,
                                               .backend = backends[o->io],
@@ -260,7 +261,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                                                  .ended = fatal},
                                   error, error_size);
     if (!s->engine) return false;
-    found_list(o, found, sizeof found);
+    found_list(o, s->found, sizeof s->found);
     uint32_t limit = clients_limit();
     struct node_config config = {.listen = o->listen,
                                  .peer = o->peer,
@@ -276,7 +277,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .restored = o->restored,
                                  .capacity = o->capacity,
                                  .grace_ms = o->grace_s * 1000,
-                                 .found = o->found_count ? found : NULL,
+                                 .found = o->found_count ? s->found : NULL,
                                  .groups = o->groups,
                                  .replicas = o->replicas,
                                  .read_mode = o->read_mode == SERVER_READ_QUORUM ? NODE_READ_QUORUM
