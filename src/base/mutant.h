@@ -238,6 +238,14 @@ enum mutant {
     MUTANT_BLOCK_IN_TXN = 239,     /* ... or commits, if it is a transaction over groups */
     MUTANT_BLOCK_PIPELINE = 240,   /* commands behind an abandoned blocking command run */
     MUTANT_BLOCK_HALF_CLOSE = 241, /* a half-closed connection loses its outstanding replies */
+    /* expiry and disk space */
+    MUTANT_SWEEP_FORGETS_NEW_ROW = 251, /* a row that is put behind the sweep is never visited */
+    MUTANT_SWEEP_FORGETS_LOCKED = 252,  /* a key that was locked during a visit is not retried */
+    MUTANT_SWEEP_PREFETCHES_ONE = 253,  /* each cold slot costs a prefetch of its own */
+    MUTANT_SWEEP_COUNTS_MISSED = 254,   /* expired_keys counts evaluations that were discarded */
+    MUTANT_SHADOW_NEVER_FLUSHED = 255,  /* deletions stay in a small memtable */
+    MUTANT_SHADOW_ALWAYS_FLUSHED = 256, /* a memtable is flushed early for any small change */
+    MUTANT_RECLAIM_IGNORES_SNAPSHOTS = 257, /* garbage that a snapshot needs is compacted in vain */
 };
 
 #ifdef SYNOD_MUTANTS

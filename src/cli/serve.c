@@ -246,6 +246,8 @@ static bool server_open(struct server *s, const struct server_options *o, char *
 
     s->host = host_new(&(struct host_options){.data_dir = o->data_dir,
                                               .backend = backends[o->io],
+                                              /* a flush, the expiry prefetch, and clients' reads */
+                                              .pool_threads = 3,
                                               /* two for reading outputs, and the store */
                                               .batch_threads = job_slots() + NODE_JOB_TURNS + 2,
                                               .log = log_line,
@@ -258,6 +260,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     snprintf(path, sizeof path, "%s/engine", o->data_dir);
     s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = path,
                                                                  .cache_bytes = cache_of(memory),
+                                                                 .reclaim_pause_ms = 2000,
                                                                  .ended = fatal},
                                   error, error_size);
     if (!s->engine) return false;

@@ -17,6 +17,12 @@ static enum engine_result shim_get(struct engine *e, struct bytes key, bool bloc
     return r;
 }
 
+static enum engine_result shim_get_at(struct engine *e, const struct engine_snap *at,
+                                      struct bytes key, struct buf *value)
+{
+    return shim_of(e)->inner->ops->get_at(shim_of(e)->inner, at, key, value);
+}
+
 /* The inner iterator does not know its engine: this one does. */
 struct shim_iter {
     struct engine_iter *inner;
@@ -136,8 +142,14 @@ static uint64_t shim_disk_bytes(struct engine *e)
     return shim_of(e)->inner->ops->disk_bytes(shim_of(e)->inner);
 }
 
+static uint64_t shim_range_bytes(struct engine *e, struct bytes lo, struct bytes hi)
+{
+    return shim_of(e)->inner->ops->range_bytes(shim_of(e)->inner, lo, hi);
+}
+
 static const struct engine_ops shim_ops = {
     .get = shim_get,
+    .get_at = shim_get_at,
     .iter_new = shim_iter_new,
     .scan_new = shim_scan_new,
     .snap_new = shim_snap_new,
@@ -148,6 +160,7 @@ static const struct engine_ops shim_ops = {
     .ingest = shim_ingest,
     .stats = shim_stats,
     .disk_bytes = shim_disk_bytes,
+    .range_bytes = shim_range_bytes,
     .scrub = shim_scrub,
     .mend = shim_mend,
 };

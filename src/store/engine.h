@@ -45,6 +45,9 @@ struct engine_damage {
 struct engine_ops {
     /* FOUND: *value, cleared first, holds the value. Else it is empty. */
     enum engine_result (*get)(struct engine *e, struct bytes key, bool block, struct buf *value);
+    /* The same, with blocking, in a snapshot. Unlike a scan, it fills the cache. */
+    enum engine_result (*get_at)(struct engine *e, const struct engine_snap *at, struct bytes key,
+                                 struct buf *value);
     /* Keys in [lo, hi), rising, or falling if reverse. lo and hi are copied. The iterator sees the
      * state at its creation. FOUND: *out is one to free; else *out is NULL. */
     enum engine_result (*iter_new)(struct engine *e, struct bytes lo, struct bytes hi, bool reverse,
@@ -72,6 +75,8 @@ struct engine_ops {
     /* "name:value\r\n" lines for INFO; engine_last_error among them once something failed. */
     void (*stats)(struct engine *e, struct buf *text);
     uint64_t (*disk_bytes)(struct engine *e);
+    /* Estimates the bytes that [lo, hi) takes on disk. Blocking; any thread. */
+    uint64_t (*range_bytes)(struct engine *e, struct bytes lo, struct bytes hi);
     /* The disk is nearly full: begins to merge, in the background, what deletions are likeliest to
      * shrink. Call it again while that is so. Any thread. NULL: deleted is gone at once. */
     void (*reclaim)(struct engine *e);
@@ -96,6 +101,7 @@ struct engine {
 struct engine_rocks_options {
     const char *path; /* a directory, made if missing; copied */
     size_t cache_bytes;
+    uint32_t reclaim_pause_ms; /* see rocks_reclaim.h; 0: garbage is left to RocksDB */
     /* The store could not write something that it relies on: nothing of it changes on the disk any
      * more, and all that was ingested is there when it is opened again, which is all that helps.
      * Called once, on any thread, with one line; best it ends the process. NULL: ingests fail. */

@@ -190,20 +190,32 @@ static bool mem_misses(struct engine_mem *m, struct bytes key, bool block)
     return miss;
 }
 
-static enum engine_result mem_get(struct engine *e, struct bytes key, bool block, struct buf *value)
+/* at: NULL for the present state. */
+static enum engine_result lookup(struct engine_mem *m, const struct engine_snap *at,
+                                 struct bytes key, bool block, struct buf *value)
 {
-    struct engine_mem *m = mem_of(e);
     buf_clear(value);
     m->gets += !block;
     if (mem_misses(m, key, block)) return ENGINE_MISS;
     pthread_mutex_lock(&m->disk->lock);
-    const struct array *a = m->disk->array;
-    size_t at = array_lower(a, key);
-    bool found = at < a->count && bytes_equal(item_key(a->item[at]), key);
-    bool rotten = found && a->item[at]->rotten;
-    if (found && !rotten) buf_append_bytes(value, item_value(a->item[at]));
+    const struct array *a = at ? at->array : m->disk->array;
+    size_t i = array_lower(a, key);
+    bool found = i < a->count && bytes_equal(item_key(a->item[i]), key);
+    bool rotten = found && a->item[i]->rotten;
+    if (found && !rotten) buf_append_bytes(value, item_value(a->item[i]));
     pthread_mutex_unlock(&m->disk->lock);
     return rotten ? ENGINE_E_IO : found ? ENGINE_FOUND : ENGINE_ABSENT;
+}
+
+static enum engine_result mem_get(struct engine *e, struct bytes key, bool block, struct buf *value)
+{
+    return lookup(mem_of(e), NULL, key, block, value);
+}
+
+static enum engine_result mem_get_at(struct engine *e, const struct engine_snap *at,
+                                     struct bytes key, struct buf *value)
+{
+    return lookup(mem_of(e), at, key, true, value);
 }
 
 /* at: as engine.h has it. */
@@ -372,6 +384,17 @@ static uint64_t mem_disk_bytes(struct engine *e)
     return bytes;
 }
 
+static uint64_t mem_range_bytes(struct engine *e, struct bytes lo, struct bytes hi)
+{
+    struct engine_mem_disk *d = mem_of(e)->disk;
+    uint64_t bytes = 0;
+    pthread_mutex_lock(&d->lock);
+    for (size_t i = array_lower(d->array, lo), end = array_lower(d->array, hi); i < end; i++)
+        bytes += d->array->item[i]->key_size + d->array->item[i]->value_size;
+    pthread_mutex_unlock(&d->lock);
+    return bytes;
+}
+
 /* A "file" is some items in a row. */
 static uint64_t mem_scrub(struct engine *e, uint64_t *place, uint64_t rate,
                           struct engine_damage *damage)
@@ -406,6 +429,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
 {
     static const struct engine_ops ops = {
         .get = mem_get,
+        .get_at = mem_get_at,
         .iter_new = mem_iter_new,
         .scan_new = mem_scan_new,
         .snap_new = mem_snap_new,
@@ -416,6 +440,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .ingest = mem_ingest,
         .stats = mem_stats,
         .disk_bytes = mem_disk_bytes,
+        .range_bytes = mem_range_bytes,
         .scrub = mem_scrub,
         .mend = mem_ingest, /* its wipes cover the damage */
         .close = mem_close,

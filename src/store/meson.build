@@ -5,6 +5,6 @@ log_lib = static_library('synod_log',
 log_dep = declare_dependency(link_with: log_lib, dependencies: [base_dep])
 
 space_lib = static_library('synod_space',
-  files('space.c', 'merge.c', 'ranges.c', 'table.c', 'tree.c', 'slab.c', 'cache.c', 'mem.c', 'rocks.c', 'rocks_mend.c', 'rocks_fs.cc'),
+  files('space.c', 'merge.c', 'ranges.c', 'table.c', 'tree.c', 'slab.c', 'cache.c', 'mem.c', 'rocks.c', 'rocks_mend.c', 'rocks_reclaim.c', 'rocks_fs.cc'),
   include_directories: inc, dependencies: [base_dep, rocksdb, threads])
 space_dep = declare_dependency(link_with: space_lib, dependencies: [base_dep, rocksdb, threads])

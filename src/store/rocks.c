@@ -20,6 +20,7 @@
 #include "store/engine.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_mend.h"
+#include "store/rocks_reclaim.h"
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -63,6 +64,7 @@ struct engine_rocks {
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
     struct rocks_fs *fs;
+    struct rocks_reclaim *reclaim; /* NULL: none */
     char *path;
     void (*ended)(void *ctx, const char *why);
     void *ctx;
@@ -153,14 +155,13 @@ static rocksdb_readoptions_t *read_options_new(bool block)
     return o;
 }
 
-static enum engine_result rocks_get(struct engine *e, struct bytes key, bool block,
-                                    struct buf *value)
+static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readoptions_t *options,
+                                   struct bytes key, struct buf *value)
 {
-    struct engine_rocks *r = rocks_of(e);
     char *error = NULL;
     buf_clear(value);
-    rocksdb_pinnableslice_t *slice = rocksdb_get_pinned(
-        r->db, block ? r->read_blocking : r->read_cached, (const char *)key.data, key.size, &error);
+    rocksdb_pinnableslice_t *slice =
+        rocksdb_get_pinned(r->db, options, (const char *)key.data, key.size, &error);
     if (error) return rocks_read_error(r, "get", error);
     if (!slice) return ENGINE_ABSENT;
     size_t size;
@@ -168,6 +169,23 @@ static enum engine_result rocks_get(struct engine *e, struct bytes key, bool blo
     buf_append(value, data, size);
     rocksdb_pinnableslice_destroy(slice);
     return ENGINE_FOUND;
+}
+
+static enum engine_result rocks_get(struct engine *e, struct bytes key, bool block,
+                                    struct buf *value)
+{
+    struct engine_rocks *r = rocks_of(e);
+    return get_with(r, block ? r->read_blocking : r->read_cached, key, value);
+}
+
+static enum engine_result rocks_get_at(struct engine *e, const struct engine_snap *at,
+                                       struct bytes key, struct buf *value)
+{
+    rocksdb_readoptions_t *options = read_options_new(true);
+    rocksdb_readoptions_set_snapshot(options, at->snapshot);
+    enum engine_result result = get_with(rocks_of(e), options, key, value);
+    rocksdb_readoptions_destroy(options);
+    return result;
 }
 
 /* Takes the options. */
@@ -220,6 +238,7 @@ static struct engine_snap *rocks_snap_new(struct engine *e)
 static void rocks_snap_free(struct engine *e, struct engine_snap *s)
 {
     rocksdb_release_snapshot(rocks_of(e)->db, s->snapshot);
+    rocks_reclaim_note_snapshot_released(rocks_of(e)->reclaim);
     mem_free(s);
 }
 
@@ -409,6 +428,18 @@ static void reserve_make(const struct engine_rocks *r)
     buf_deinit(&name);
 }
 
+/* A compaction that meets a damaged file stops all writes to the store, so none may start then. */
+static uint64_t room_to_compact(void *ctx)
+{
+    struct engine_rocks *r = ctx;
+    uint64_t room = room_at(r->path);
+    pthread_mutex_lock(&r->lock);
+    bool damaged = r->damaged_count > 0;
+    pthread_mutex_unlock(&r->lock);
+    /* The other half is left for flushes and for errors of the estimate. */
+    return damaged || room < MANIFEST_ROOM ? 0 : (room - MANIFEST_ROOM) / 2;
+}
+
 /* How much a merge of this file is worth. In the last level there is nothing below to delete. A
  * file whose numbers are not known yet (just after opening) is worth a try. */
 static uint64_t reclaim_worth(const rocksdb_livefiles_t *files, int i, int last_level)
@@ -573,6 +604,7 @@ static int ingest_whole(struct engine_rocks *r, struct engine_source *source)
                                      &g.error);
     if (!full && !g.error) {
         wipe_suggest_merge(&wipe);
+        rocks_reclaim_note_ingest(r->reclaim);
         cache_fit(r);
         reserve_make(r);
     }
@@ -694,6 +726,22 @@ static uint64_t rocks_disk_bytes(struct engine *e)
     return rocks_property(rocks_of(e), "rocksdb.total-sst-files-size");
 }
 
+static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct bytes hi)
+{
+    return rocks_range_bytes(rocks_of(e)->db, lo, hi);
+}
+
+/* RocksDB's own estimate-live-data-size counts only one of the files that overlap in their keys. */
+static void reclaim_stats(struct engine_rocks *r, struct buf *text)
+{
+    struct rocks_reclaim_stats s = rocks_reclaim_stats(r->reclaim);
+    uint64_t files = rocks_property(r, "rocksdb.live-sst-files-size");
+    buf_printf(text, "engine_live_data_bytes:%llu\r\n",
+               (unsigned long long)(s.live_bytes < files ? s.live_bytes : files));
+    buf_printf(text, "engine_garbage_surveys:%llu\r\nengine_garbage_compactions:%llu\r\n",
+               (unsigned long long)s.surveys, (unsigned long long)s.compactions);
+}
+
 static void rocks_stats(struct engine *e, struct buf *text)
 {
     struct engine_rocks *r = rocks_of(e);
@@ -701,7 +749,6 @@ static void rocks_stats(struct engine *e, struct buf *text)
         const char *name, *property;
     } row[] = {
         {"engine_disk_bytes", "rocksdb.total-sst-files-size"},
-        {"engine_live_data_bytes", "rocksdb.estimate-live-data-size"},
         {"engine_keys_estimate", "rocksdb.estimate-num-keys"},
         {"engine_block_cache_bytes", "rocksdb.block-cache-usage"},
         {"engine_table_readers_bytes", "rocksdb.estimate-table-readers-mem"},
@@ -721,6 +768,7 @@ static void rocks_stats(struct engine *e, struct buf *text)
         }
         buf_printf(text, "%s:%llu\r\n", row[i].name, (unsigned long long)value);
     }
+    reclaim_stats(r, text);
     pthread_mutex_lock(&r->lock);
     buf_printf(text, "engine_ingests:%llu\r\nengine_misses:%llu\r\nengine_errors:%llu\r\n",
                (unsigned long long)r->ingests, (unsigned long long)r->misses,
@@ -736,6 +784,7 @@ static void rocks_stats(struct engine *e, struct buf *text)
 static void rocks_close(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
+    rocks_reclaim_stop(r->reclaim);
     if (r->db) {
         rocksdb_cancel_all_background_work(r->db, 1);
         rocksdb_close(r->db);
@@ -941,11 +990,21 @@ static void rocks_ended(void *ctx, const char *why)
     if (r->ended) r->ended(r->ctx, line);
 }
 
+static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error, size_t error_size)
+{
+    if (!pause_ms) return true;
+    r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){
+        .db = r->db, .pause_ms = pause_ms, .room = room_to_compact, .ctx = r});
+    if (!r->reclaim) open_error(r->path, strerror(errno), error, error_size);
+    return r->reclaim;
+}
+
 struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
                                  size_t error_size)
 {
     static const struct engine_ops ops = {
         .get = rocks_get,
+        .get_at = rocks_get_at,
         .iter_new = rocks_iter_new,
         .scan_new = rocks_scan_new,
         .snap_new = rocks_snap_new,
@@ -956,6 +1015,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .ingest = rocks_ingest,
         .stats = rocks_stats,
         .disk_bytes = rocks_disk_bytes,
+        .range_bytes = rocks_bytes_between,
         .scrub = rocks_scrub,
         .mend = rocks_mend,
         .reclaim = rocks_reclaim,
@@ -975,7 +1035,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->read_cached = read_options_new(false);
     r->ingest_options = rocksdb_ingestexternalfileoptions_create();
     rocksdb_ingestexternalfileoptions_set_move_files(r->ingest_options, 1);
-    if (rocks_open_db(r, error, error_size)) {
+    if (rocks_open_db(r, error, error_size) &&
+        reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
         r->ended = options->ended; /* before that, opening it has failed, and says why */
         r->ctx = options->ctx;
         return &r->engine;

@@ -4,6 +4,7 @@
 #include <rocksdb/file_system.h>
 #include <rocksdb/options.h>
 #include <rocksdb/sst_file_reader.h>
+#include <rocksdb/utilities/debug.h>
 #include <rocksdb/utilities/ldb_cmd.h>
 #include <unistd.h>
 
@@ -22,6 +23,10 @@ using rocksdb::Slice;
 struct rocksdb_env_t {
     rocksdb::Env *rep;
     bool is_default;
+};
+
+struct rocksdb_t { /* the same */
+    rocksdb::DB *rep;
 };
 
 namespace
@@ -381,4 +386,30 @@ void rocks_fs_forget(const char *path, uint64_t file)
     const char *word[] = {"ldb", db.c_str(), "unsafe_remove_sst_file", number.c_str()};
     (void)rocksdb::LDBCommandRunner::RunCommand(4, word, rocksdb::Options(), rocksdb::LDBOptions(),
                                                 nullptr);
+}
+
+bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,
+                       size_t versions_max, struct rocks_versions *out)
+{
+    const int type_value = 1; /* kTypeValue of RocksDB's file format */
+    uint64_t snapshots = 0, oldest = UINT64_MAX;
+    if (db->rep->GetIntProperty("rocksdb.num-snapshots", &snapshots) && snapshots)
+        (void)db->rep->GetIntProperty("rocksdb.oldest-snapshot-sequence", &oldest);
+    std::vector<rocksdb::KeyVersion> versions; /* by key, then newest first */
+    rocksdb::Status s = rocksdb::GetAllKeyVersions(
+        db->rep, Slice(reinterpret_cast<const char *>(lo), key_size),
+        Slice(reinterpret_cast<const char *>(hi), key_size), versions_max, &versions);
+    *out = {};
+    for (size_t i = 0; i < versions.size(); i++) {
+        const rocksdb::KeyVersion &v = versions[i];
+        bool newest = i == 0 || versions[i - 1].user_key != v.user_key;
+        uint64_t bytes = v.user_key.size() + v.value.size();
+        uint64_t garbage_since = newest ? v.sequence : versions[i - 1].sequence;
+        out->bytes += bytes;
+        if (newest && v.type == type_value)
+            out->live_bytes += bytes;
+        else if (garbage_since > oldest)
+            out->pinned_bytes += bytes;
+    }
+    return s.ok();
 }

@@ -67,6 +67,17 @@ bool rocks_fs_verify(struct rocks_fs *fs, const char *file, bool slow, uint64_t 
  * happens if it was none. */
 void rocks_fs_forget(const char *path, uint64_t file);
 
+/* Uncompressed bytes of keys and values. */
+struct rocks_versions {
+    uint64_t bytes;        /* of all versions, deletions included */
+    uint64_t live_bytes;   /* of the newest versions that are not deletions */
+    uint64_t pinned_bytes; /* of other versions that a snapshot may keep from being dropped */
+};
+/* Adds up the first `versions_max` stored versions of the keys from `lo` to `hi`, which are
+ * `key_size` bytes long. RocksDB's C interface cannot read old versions. False: a read failed. */
+bool rocks_fs_versions(rocksdb_t *db, const uint8_t *lo, const uint8_t *hi, size_t key_size,
+                       size_t versions_max, struct rocks_versions *out);
+
 #ifdef __cplusplus
 }
 #endif

@@ -312,15 +312,27 @@ bool space_pin_settle(struct space_pin *p)
     return true;
 }
 
-static void pin_merge(const struct space_pin *p, struct merge *m)
+/* Returns false if a wipe hides the engine. */
+static bool pin_merge_tables(const struct space_pin *p, struct merge *m)
 {
     const struct table *layer[] = {p->recent, p->frozen};
     for (int i = 0; i < 2; i++) {
         if (!layer[i]) continue;
         merge_add_kept(m, layer[i], p->upto);
-        if (p->wiped[i]) return;
+        if (p->wiped[i]) return false;
     }
-    merge_add_snap(m, p->engine, p->snap);
+    return true;
+}
+
+enum engine_result
+space_pin_fetch_range(const struct space_pin *p, struct bytes lo, struct bytes hi,
+                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+{
+    struct merge m;
+    if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
+    merge_init(&m, lo, hi, false);
+    if (pin_merge_tables(p, &m)) merge_add_engine(&m, p->engine, true);
+    return merge_visit(&m, each, ctx);
 }
 
 enum engine_result space_pin_range(const struct space_pin *p, struct bytes lo, struct bytes hi,
@@ -330,7 +342,7 @@ enum engine_result space_pin_range(const struct space_pin *p, struct bytes lo, s
     struct merge m;
     if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
     merge_init(&m, lo, hi, false);
-    pin_merge(p, &m);
+    if (pin_merge_tables(p, &m)) merge_add_snap(&m, p->engine, p->snap);
     return merge_visit(&m, each, ctx);
 }
 
@@ -347,9 +359,8 @@ static enum engine_result pin_get_engine(const struct space_pin *p, struct engin
     return result == ENGINE_FOUND && !bytes_equal(at, key) ? ENGINE_ABSENT : result;
 }
 
-enum engine_result space_pin_get(const struct space_pin *p, struct engine_iter **scan,
-                                 struct bytes lo, struct bytes hi, struct bytes key,
-                                 struct bytes *value)
+/* As space_lookup. */
+static enum table_found pin_lookup(const struct space_pin *p, struct bytes key, struct bytes *value)
 {
     const struct table *layer[] = {p->recent, p->frozen};
     for (int i = 0; i < 2; i++) {
@@ -358,16 +369,96 @@ enum engine_result space_pin_get(const struct space_pin *p, struct engine_iter *
         if (!layer[i]) continue;
         table_seek_kept(layer[i], key, p->upto, &c);
         enum table_found found = table_next(&c, &at, value);
-        if (found != TABLE_NONE && bytes_equal(at, key))
-            return found == TABLE_VALUE ? ENGINE_FOUND : ENGINE_ABSENT;
-        if (p->wiped[i]) return ENGINE_ABSENT;
+        if (found != TABLE_NONE && bytes_equal(at, key)) return found;
+        if (p->wiped[i]) return TABLE_DELETED;
     }
-    return pin_get_engine(p, scan, lo, hi, key, value);
+    return TABLE_NONE;
+}
+
+enum engine_result space_pin_get(const struct space_pin *p, struct engine_iter **scan,
+                                 struct bytes lo, struct bytes hi, struct bytes key,
+                                 struct bytes *value)
+{
+    enum table_found found = pin_lookup(p, key, value);
+    if (found == TABLE_NONE) return pin_get_engine(p, scan, lo, hi, key, value);
+    return found == TABLE_VALUE ? ENGINE_FOUND : ENGINE_ABSENT;
+}
+
+enum engine_result space_pin_fetch(const struct space_pin *p, struct bytes key, struct buf *value)
+{
+    struct bytes recent;
+    enum table_found found = pin_lookup(p, key, &recent);
+    if (found == TABLE_NONE) return p->engine->ops->get_at(p->engine, p->snap, key, value);
+    buf_clear(value);
+    if (found == TABLE_DELETED) return ENGINE_ABSENT;
+    buf_append_bytes(value, recent);
+    return ENGINE_FOUND;
 }
 
 void space_pin_end(const struct space_pin *p, struct engine_iter *scan)
 {
     if (scan) engine_iter_free(p->engine, scan);
+}
+
+/* ---- data in the engine that the recent table shadows ---- */
+
+struct space_shadow {
+    struct space_pin *pin;
+    struct buf lo, hi;
+    struct ranges trash; /* the prefixes are borrowed from the pinned table */
+};
+
+struct space_shadow *space_shadow_new(struct space *s)
+{
+    struct space_shadow *h = mem_zalloc(sizeof *h);
+    h->pin = space_pin_new(s);
+    h->lo = buf_copy(buf_bytes(&s->lo));
+    h->hi = buf_copy(buf_bytes(&s->hi));
+    if (h->pin->recent) ranges_add_trash(&h->trash, s->recent, s->applied);
+    return h;
+}
+
+/* Deleted keys, and keys that were overwritten with shorter values. */
+static uint64_t shadow_of_keys(const struct space_pin *p, struct bytes lo, uint64_t stride)
+{
+    struct table_cursor c;
+    struct bytes key, value;
+    struct buf stored = {0};
+    uint64_t bytes = 0;
+    table_seek_kept(p->recent, lo, p->upto, &c);
+    for (enum table_found found; (found = table_next(&c, &key, &value)) != TABLE_NONE;) {
+        if (hash64(key, 2) % stride != 0) continue;
+        if (engine_get(p->engine, key, true, &stored) != ENGINE_FOUND) continue;
+        if (found == TABLE_DELETED)
+            bytes += key.size + stored.size;
+        else if (stored.size > value.size)
+            bytes += stored.size - value.size;
+    }
+    buf_deinit(&stored);
+    return bytes * stride;
+}
+
+uint64_t space_shadow_estimate(struct space_shadow *h, uint64_t stride)
+{
+    struct engine *e = h->pin->engine;
+    if (!h->pin->recent) return 0;
+    if (h->pin->wiped[0]) return e->ops->range_bytes(e, buf_bytes(&h->lo), buf_bytes(&h->hi));
+    uint64_t bytes = shadow_of_keys(h->pin, buf_bytes(&h->lo), stride);
+    ranges_sort(&h->trash);
+    /* The trash is not sampled, because a single collection may be most of the store. */
+    for (size_t i = 0; i < h->trash.count; i++)
+        bytes += e->ops->range_bytes(e, h->trash.list[i].lo, h->trash.list[i].hi);
+    return bytes;
+}
+
+void space_shadow_free(struct space_shadow *h)
+{
+    if (!h) return;
+    ranges_deinit(&h->trash);
+    space_pin_free(h->pin);
+    buf_deinit(&h->lo);
+    buf_deinit(&h->hi);
+    mem_free(h);
 }
 
 /* Engine keys that a walk over [lo, hi) may have to step over because a table deleted them. */

@@ -151,6 +151,22 @@ enum engine_result space_pin_get(const struct space_pin *p, struct engine_iter *
                                  struct bytes lo, struct bytes hi, struct bytes key,
                                  struct bytes *value);
 void space_pin_end(const struct space_pin *p, struct engine_iter *scan);
+/* Reads one key of that state into `value`, with blocking, and leaves its blocks in the engine's
+ * cache. */
+enum engine_result space_pin_fetch(const struct space_pin *p, struct bytes key, struct buf *value);
+/* The same for a range, but of the pinned tables over the engine's present state. The rows need not
+ * be those of one moment, so they are good only as hints. */
+enum engine_result
+space_pin_fetch_range(const struct space_pin *p, struct bytes lo, struct bytes hi,
+                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
+
+/* An estimate of the bytes by which the engine's live data will shrink when the applied writes of
+ * the recent table are flushed. It holds a pin: create and free it on the event loop. */
+struct space_shadow;
+struct space_shadow *space_shadow_new(struct space *s);
+/* Looks up one in `stride` keys of the table, with blocking, on any thread. */
+uint64_t space_shadow_estimate(struct space_shadow *h, uint64_t stride);
+void space_shadow_free(struct space_shadow *h); /* NULL is allowed */
 
 /* ---- flushing ---- */
 size_t space_memory(const struct space *s); /* bytes held by recent and frozen tables */

@@ -1,0 +1,307 @@
+#include "store/rocks_reclaim.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+#include "base/prng.h"
+#include "store/rocks_fs.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <time.h>
+
+#define REGION_BYTES    (1ull << 30)
+#define WINDOW_BYTES    (96u << 10) /* on disk, at most, unless keys cannot be told apart */
+#define WINDOWS         48          /* in a region */
+#define WINDOW_VERSIONS 8192
+#define GARBAGE_MIN     (1u << 20) /* bytes; less is not worth a compaction */
+#define GARBAGE_BUSY    0.5
+#define GARBAGE_QUIET   0.1
+#define QUIET_PAUSES    5
+#define PAUSE_FACTOR    30 /* a pause lasts this many times the processor time of a survey */
+#define SPAN_KEY_BYTES  32
+#define FORCE_OPTIMIZED 3 /* rocksdb::BottommostLevelCompaction::kForceOptimized */
+
+struct rocks_reclaim {
+    struct rocks_reclaim_options options;
+    pthread_t thread;
+    struct prng random; /* the thread's */
+
+    pthread_mutex_t lock; /* protects the rest */
+    pthread_cond_t wake;
+    bool stopping;
+    bool wanted;         /* another survey may find something to do */
+    bool await_snapshot; /* releasing a snapshot makes one wanted */
+    bool released;       /* a snapshot was released since the survey began */
+    uint64_t ingested_ms;
+    struct rocks_reclaim_stats stats;
+};
+
+static uint64_t clock_ms(clockid_t clock)
+{
+    struct timespec t;
+    (void)clock_gettime(clock, &t);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+}
+
+uint64_t rocks_range_bytes(rocksdb_t *db, struct bytes lo, struct bytes hi)
+{
+    const char *from = (const char *)lo.data, *to = (const char *)hi.data;
+    uint64_t bytes = 0;
+    char *error = NULL;
+    rocksdb_approximate_sizes(db, 1, &from, &lo.size, &to, &hi.size, &bytes, &error);
+    rocksdb_free(error);
+    return bytes;
+}
+
+/* ---- spans: the keys whose first `bits` bits are those of `lo` ---- */
+
+struct span {
+    uint8_t lo[SPAN_KEY_BYTES], hi[SPAN_KEY_BYTES];
+    unsigned bits;
+    uint64_t bytes; /* on disk */
+};
+
+static struct bytes span_key(const uint8_t *key)
+{
+    return bytes_of(key, SPAN_KEY_BYTES);
+}
+
+/* Returns false if the span cannot be halved any more. */
+static bool span_halve(rocksdb_t *db, const struct span *whole, struct span half[2])
+{
+    if (whole->bits == 8 * SPAN_KEY_BYTES) return false;
+    half[0] = half[1] = *whole;
+    half[1].lo[whole->bits / 8] |= (uint8_t)(0x80 >> whole->bits % 8);
+    memcpy(half[0].hi, half[1].lo, SPAN_KEY_BYTES);
+    half[0].bits = half[1].bits = whole->bits + 1;
+    uint64_t left = rocks_range_bytes(db, span_key(half[0].lo), span_key(half[0].hi));
+    half[0].bytes = left < whole->bytes ? left : whole->bytes;
+    half[1].bytes = whole->bytes - half[0].bytes;
+    return true;
+}
+
+/* ---- sampling ---- */
+
+struct sample {
+    double windows;      /* that had keys */
+    double live, pinned; /* sums of the windows' shares */
+    bool failed;
+};
+
+static void sample_window(struct rocks_reclaim *r, const struct span *window, unsigned weight,
+                          struct sample *sample)
+{
+    struct rocks_versions found;
+    /* A window that is larger than intended may consist of very large rows. */
+    size_t most = window->bytes > 16 * WINDOW_BYTES ? 4 : WINDOW_VERSIONS;
+    if (!rocks_fs_versions(r->options.db, window->lo, window->hi, SPAN_KEY_BYTES, most, &found))
+        sample->failed = true;
+    if (sample->failed || !found.bytes) return;
+    sample->windows += weight;
+    sample->live += weight * (double)found.live_bytes / (double)found.bytes;
+    sample->pinned += weight * (double)found.pinned_bytes / (double)found.bytes;
+}
+
+/* Reads `count` windows of the span, spread evenly over its bytes on disk. */
+static void sample_span(struct rocks_reclaim *r, const struct span *span, unsigned count,
+                        struct sample *sample)
+{
+    struct span rest = *span, half[2];
+    if (!count || sample->failed) return;
+    while (rest.bytes > WINDOW_BYTES && span_halve(r->options.db, &rest, half)) {
+        if (!half[0].bytes || !half[1].bytes) { /* all keys share the next bit */
+            rest = half[!half[0].bytes];
+            continue;
+        }
+        uint64_t left = (count * half[0].bytes + prng_below(&r->random, rest.bytes)) / rest.bytes;
+        sample_span(r, &half[0], (unsigned)left, sample);
+        sample_span(r, &half[1], count - (unsigned)left, sample);
+        return;
+    }
+    /* Not `rest`: halving a single large block ends at its index entry, beside its key. */
+    sample_window(r, span, count, sample);
+}
+
+/* ---- surveys ---- */
+
+struct survey {
+    double share;             /* of garbage, from which a region is compacted */
+    uint64_t least_rewritten; /* bytes that compacting even a small region may rewrite */
+    uint64_t live_bytes, cpu_ms;
+    bool again, pinned, failed;
+};
+
+static bool is_stopping(struct rocks_reclaim *r)
+{
+    pthread_mutex_lock(&r->lock);
+    bool stopping = r->stopping;
+    pthread_mutex_unlock(&r->lock);
+    return stopping;
+}
+
+static void compact(struct rocks_reclaim *r, const struct span *region)
+{
+    rocksdb_compactoptions_t *o = rocksdb_compactoptions_create();
+    rocksdb_compactoptions_set_exclusive_manual_compaction(o, 0);
+    /* Otherwise a file that moves to the last level unchanged keeps its deletions. */
+    rocksdb_compactoptions_set_bottommost_level_compaction(o, FORCE_OPTIMIZED);
+    rocksdb_compact_range_opt(r->options.db, o, (const char *)region->lo, SPAN_KEY_BYTES,
+                              (const char *)region->hi, SPAN_KEY_BYTES);
+    rocksdb_compactoptions_destroy(o);
+    pthread_mutex_lock(&r->lock);
+    r->stats.compactions++;
+    pthread_mutex_unlock(&r->lock);
+}
+
+static void survey_region(struct rocks_reclaim *r, const struct span *region, struct survey *s)
+{
+    struct sample sample = {0};
+    sample_span(r, region, WINDOWS, &sample);
+    s->failed |= sample.failed; /* the scrubber finds and reports the damage */
+    if (sample.failed) return;
+
+    double bytes = (double)region->bytes;
+    double live = sample.windows ? bytes * sample.live / sample.windows : bytes;
+    double pinned = sample.windows ? bytes * sample.pinned / sample.windows : 0;
+    double rewritten = bytes > (double)s->least_rewritten ? bytes : (double)s->least_rewritten;
+    double enough = s->share * rewritten > GARBAGE_MIN ? s->share * rewritten : GARBAGE_MIN;
+    s->live_bytes += (uint64_t)live;
+    if (MUTANT(MUTANT_RECLAIM_IGNORES_SNAPSHOTS)) pinned = 0;
+    if (bytes - live < enough) return;
+    if (bytes - live - pinned < enough)
+        s->pinned = true;
+    else if ((double)r->options.room(r->options.ctx) < live + pinned + (rewritten - bytes))
+        s->again = true;
+    else
+        compact(r, region);
+}
+
+static void survey_span(struct rocks_reclaim *r, const struct span *span, struct survey *s)
+{
+    struct span half[2];
+    if (!span->bytes || s->failed || is_stopping(r)) return;
+    if (span->bytes <= REGION_BYTES || !span_halve(r->options.db, span, half))
+        return survey_region(r, span, s);
+    survey_span(r, &half[0], s);
+    survey_span(r, &half[1], s);
+}
+
+static struct survey survey_run(struct rocks_reclaim *r, bool quiet)
+{
+    uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID);
+    struct span all = {0};
+    memset(all.hi, 0xff, sizeof all.hi);
+    all.bytes = rocks_range_bytes(r->options.db, span_key(all.lo), span_key(all.hi));
+    struct survey s = {.share = quiet ? GARBAGE_QUIET : GARBAGE_BUSY,
+                       .least_rewritten =
+                           all.bytes < REGION_BYTES / 2 ? all.bytes : REGION_BYTES / 2,
+                       .again = !quiet};
+    survey_span(r, &all, &s);
+    s.cpu_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
+    return s;
+}
+
+/* ---- the thread ---- */
+
+/* Waits, with the lock held, until `at_ms` has passed and a survey is wanted. Returns false if the
+ * thread must end. */
+static bool await_survey(struct rocks_reclaim *r, uint64_t at_ms)
+{
+    struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};
+    while (!r->stopping && clock_ms(CLOCK_MONOTONIC) < at_ms)
+        (void)pthread_cond_timedwait(&r->wake, &r->lock, &at);
+    while (!r->stopping && !r->wanted) (void)pthread_cond_wait(&r->wake, &r->lock);
+    return !r->stopping;
+}
+
+static void *thread_run(void *ctx)
+{
+    struct rocks_reclaim *r = ctx;
+    uint64_t pause_min_ms = r->options.pause_ms, pause_ms = pause_min_ms;
+    pthread_mutex_lock(&r->lock);
+    while (await_survey(r, clock_ms(CLOCK_MONOTONIC) + pause_ms)) {
+        bool quiet = clock_ms(CLOCK_MONOTONIC) - r->ingested_ms >= QUIET_PAUSES * pause_min_ms;
+        r->wanted = false;
+        r->await_snapshot = r->released = false;
+        pthread_mutex_unlock(&r->lock);
+        struct survey s = survey_run(r, quiet);
+        pause_ms = pause_min_ms + PAUSE_FACTOR * s.cpu_ms;
+        pthread_mutex_lock(&r->lock);
+        r->wanted |= s.again || (s.pinned && r->released);
+        r->await_snapshot = s.pinned;
+        r->stats.surveys++;
+        if (!s.failed) r->stats.live_bytes = s.live_bytes;
+    }
+    pthread_mutex_unlock(&r->lock);
+    return NULL;
+}
+
+static void reclaim_free(struct rocks_reclaim *r)
+{
+    pthread_cond_destroy(&r->wake);
+    pthread_mutex_destroy(&r->lock);
+    mem_free(r);
+}
+
+struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *options)
+{
+    struct rocks_reclaim *r = mem_alloc(sizeof *r);
+    *r = (struct rocks_reclaim){.options = *options,
+                                .wanted = true,
+                                .ingested_ms = clock_ms(CLOCK_MONOTONIC),
+                                .stats.live_bytes = UINT64_MAX};
+    pthread_condattr_t monotonic;
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&r->wake, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    pthread_mutex_init(&r->lock, NULL);
+    prng_init(&r->random, 1);
+    int error = pthread_create(&r->thread, NULL, thread_run, r);
+    if (!error) return r;
+    reclaim_free(r);
+    errno = error;
+    return NULL;
+}
+
+void rocks_reclaim_stop(struct rocks_reclaim *r)
+{
+    if (!r) return;
+    pthread_mutex_lock(&r->lock);
+    r->stopping = true;
+    pthread_cond_signal(&r->wake);
+    pthread_mutex_unlock(&r->lock);
+    rocksdb_disable_manual_compaction(r->options.db);
+    pthread_join(r->thread, NULL);
+    reclaim_free(r);
+}
+
+void rocks_reclaim_note_ingest(struct rocks_reclaim *r)
+{
+    if (!r) return;
+    pthread_mutex_lock(&r->lock);
+    r->ingested_ms = clock_ms(CLOCK_MONOTONIC);
+    r->wanted = true;
+    pthread_cond_signal(&r->wake);
+    pthread_mutex_unlock(&r->lock);
+}
+
+void rocks_reclaim_note_snapshot_released(struct rocks_reclaim *r)
+{
+    if (!r) return;
+    pthread_mutex_lock(&r->lock);
+    r->released = true;
+    if (r->await_snapshot) {
+        r->wanted = true;
+        pthread_cond_signal(&r->wake);
+    }
+    pthread_mutex_unlock(&r->lock);
+}
+
+struct rocks_reclaim_stats rocks_reclaim_stats(struct rocks_reclaim *r)
+{
+    if (!r) return (struct rocks_reclaim_stats){.live_bytes = UINT64_MAX};
+    pthread_mutex_lock(&r->lock);
+    struct rocks_reclaim_stats stats = r->stats;
+    pthread_mutex_unlock(&r->lock);
+    return stats;
+}

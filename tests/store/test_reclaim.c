@@ -1,0 +1,189 @@
+/* The RocksDB engine returns the space of garbage by itself (store/rocks_reclaim.h). */
+#include "world.h"
+#include "base/prng.h"
+#include "store/rocks_reclaim.h"
+
+#define MB        1000000u
+#define ROWS      1000
+#define ROW_BYTES 8000
+#define POLLS_MAX 6000 /* of 10 ms */
+
+struct store {
+    char dir[64];
+    struct engine *engine;
+};
+
+/* pause_ms 0: without the background thread. */
+static void store_reopen(struct store *s, uint32_t pause_ms)
+{
+    char error[256];
+    if (s->engine) engine_close(s->engine);
+    s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = s->dir,
+                                                                 .cache_bytes = 8u << 20,
+                                                                 .reclaim_pause_ms = pause_ms},
+                                  error, sizeof error);
+    if (!s->engine) fail_msg("%s", error);
+}
+
+static void store_init(struct store *s)
+{
+    *s = (struct store){.dir = "/tmp/synod-test-XXXXXX"};
+    if (!mkdtemp(s->dir)) fail_msg("no temporary directory");
+    store_reopen(s, 0);
+}
+
+static void store_deinit(struct store *s)
+{
+    if (s->engine) engine_close(s->engine);
+    world_remove_dir(s->dir);
+}
+
+/* The keys next, next + step, ... below end. */
+struct rows {
+    unsigned next, end, step;
+    size_t value_bytes; /* 0: deletions */
+    struct prng random;
+    char key[16];
+    uint64_t value[ROW_BYTES / 8];
+};
+
+static bool rows_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct rows *r = ctx;
+    if (r->next >= r->end) return false;
+    (void)snprintf(r->key, sizeof r->key, "k%07u", r->next);
+    r->next += r->step;
+    for (size_t i = 0; i < r->value_bytes / 8; i++) r->value[i] = prng_u64(&r->random);
+    *key = bytes_str(r->key);
+    *deleted = !r->value_bytes;
+    *value = *deleted ? (struct bytes){0} : bytes_of(r->value, r->value_bytes);
+    return true;
+}
+
+static void ingest(struct store *s, unsigned first, unsigned end, unsigned step, size_t value_bytes)
+{
+    struct rows r = {.next = first, .end = end, .step = step, .value_bytes = value_bytes};
+    prng_init(&r.random, first + 1);
+    assert_int_equal(
+        engine_ingest(s->engine, &(struct engine_source){.next = rows_next, .ctx = &r}), 0);
+}
+
+static uint64_t stat_of(struct store *s, const char *name)
+{
+    struct buf text = {0};
+    s->engine->ops->stats(s->engine, &text);
+    buf_u8(&text, 0);
+    const char *at = strstr((char *)text.data, name);
+    assert_non_null(at);
+    uint64_t value = strtoull(at + strlen(name) + 1, NULL, 10);
+    buf_deinit(&text);
+    return value;
+}
+
+static void await_survey(struct store *s)
+{
+    for (int i = 0; i < POLLS_MAX && !stat_of(s, "engine_garbage_surveys"); i++) usleep(10000);
+    assert_true(stat_of(s, "engine_garbage_surveys") > 0);
+}
+
+static void await_disk_below(struct store *s, uint64_t bytes)
+{
+    for (int i = 0; i < POLLS_MAX && stat_of(s, "engine_disk_bytes") >= bytes; i++) usleep(10000);
+    assert_in_range(stat_of(s, "engine_disk_bytes"), 0, bytes - 1);
+}
+
+TEST(a_few_large_deleted_rows_among_many_small_ones_are_reclaimed_after_a_restart)
+{
+    struct store s;
+    store_init(&s);
+    ingest(&s, 0, 100 * ROWS, 100, ROW_BYTES);
+    ingest(&s, 1, 100 * ROWS, 2, 8);
+    ingest(&s, 0, 100 * ROWS, 100, 0);
+    assert_true(stat_of(&s, "engine_disk_bytes") > 8 * MB);
+    store_reopen(&s, 1);
+    await_disk_below(&s, 2 * MB);
+    struct buf value = {0};
+    assert_int_equal(engine_get(s.engine, BYTES("k0000100"), true, &value), ENGINE_ABSENT);
+    assert_int_equal(engine_get(s.engine, BYTES("k0000101"), true, &value), ENGINE_FOUND);
+    buf_deinit(&value);
+    store_deinit(&s);
+}
+
+TEST(a_third_of_the_rows_is_reclaimed_once_the_store_is_quiet)
+{
+    struct store s;
+    store_init(&s);
+    store_reopen(&s, 1);
+    ingest(&s, 0, ROWS, 1, ROW_BYTES);
+    ingest(&s, 0, ROWS, 3, 8); /* overwritten, not deleted */
+    await_disk_below(&s, 6 * MB);
+    store_deinit(&s);
+}
+
+TEST(overlapping_files_without_garbage_count_as_live_and_are_not_compacted)
+{
+    struct store s;
+    store_init(&s);
+    for (unsigned i = 0; i < 5; i++) ingest(&s, i, ROWS, 5, ROW_BYTES);
+    store_reopen(&s, 1);
+    await_survey(&s);
+    assert_in_range(stat_of(&s, "engine_live_data_bytes"), 7 * MB, 9 * MB);
+    assert_int_equal(stat_of(&s, "engine_garbage_compactions"), 0);
+    store_deinit(&s);
+}
+
+TEST(garbage_that_a_snapshot_needs_is_reclaimed_only_after_its_release)
+{
+    struct store s;
+    struct buf value = {0};
+    store_init(&s);
+    store_reopen(&s, 1);
+    ingest(&s, 0, ROWS, 1, ROW_BYTES);
+    struct engine_snap *snapshot = engine_snap_new(s.engine);
+    ingest(&s, 0, 3 * ROWS / 4, 1, 0);
+    uint64_t live = 0; /* only a survey of both batches finds a quarter of the rows */
+    for (int i = 0; i < POLLS_MAX && (live < MB || live > 3 * MB); i++, usleep(10000))
+        live = stat_of(&s, "engine_live_data_bytes");
+    assert_in_range(live, MB, 3 * MB);
+    assert_int_equal(stat_of(&s, "engine_garbage_compactions"), 0);
+    assert_int_equal(s.engine->ops->get_at(s.engine, snapshot, BYTES("k0000001"), &value),
+                     ENGINE_FOUND);
+    engine_snap_free(s.engine, snapshot);
+    await_disk_below(&s, 3 * MB);
+    buf_deinit(&value);
+    store_deinit(&s);
+}
+
+static uint64_t room_of(void *ctx)
+{
+    return __atomic_load_n((uint64_t *)ctx, __ATOMIC_RELAXED);
+}
+
+TEST(a_compaction_waits_until_the_disk_has_room_for_the_live_rows)
+{
+    struct store s;
+    char *error = NULL;
+    uint64_t room = MB / 2;
+    store_init(&s);
+    ingest(&s, 0, ROWS, 1, ROW_BYTES);
+    ingest(&s, 0, 3 * ROWS / 4, 1, 0);
+    engine_close(s.engine);
+    s.engine = NULL;
+    rocksdb_options_t *options = rocksdb_options_create();
+    rocksdb_t *db = rocksdb_open(options, s.dir, &error);
+    assert_non_null(db);
+    struct rocks_reclaim *r = rocks_reclaim_start(
+        &(struct rocks_reclaim_options){.db = db, .pause_ms = 1, .room = room_of, .ctx = &room});
+    for (int i = 0; i < POLLS_MAX && !rocks_reclaim_stats(r).surveys; i++) usleep(10000);
+    assert_true(rocks_reclaim_stats(r).surveys > 0);
+    assert_int_equal(rocks_reclaim_stats(r).compactions, 0);
+    __atomic_store_n(&room, 4 * MB, __ATOMIC_RELAXED);
+    for (int i = 0; i < POLLS_MAX && !rocks_reclaim_stats(r).compactions; i++) usleep(10000);
+    assert_in_range(rocks_range_bytes(db, BYTES("a"), BYTES("z")), MB, 3 * MB);
+    rocks_reclaim_stop(r);
+    rocksdb_close(db);
+    rocksdb_options_destroy(options);
+    store_deinit(&s);
+}
+
+TEST_MAIN
