@@ -208,6 +208,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     locals_init(n);
     tasks_init(n);
     scrub_init(n);
+    expiry_init(n);
+    shadows_init(n);
     prng_init(&n->random, io_random(io));
     n->slow_micros = 10000;
     n->slow_max = SLOW_ENTRIES;
@@ -304,6 +306,8 @@ void node_free(struct node *n)
     view_deinit(&n->view);
     script_deinit(n);
     scrub_free(n);
+    expiry_free(n);
+    shadows_free(n);
     auth_deinit(n);
     alarms_deinit(&n->alarms);
     buf_deinit(&n->scratch);

@@ -91,6 +91,7 @@ void node_look(struct alarm *a)
     tasks_look(n);
     scrub_look(n);
     seats_flush(n);
+    shadows_look(n);
     health_spread_leaders(n);
     rates(n);
     ring_turn(n);
@@ -166,6 +167,7 @@ uint64_t node_turn(void *ctx, uint64_t now)
     decrees_turn(n);
     slice_turn(n);
     bool more = jobs_turn(n);
+    more |= expiry_turn(n);
     groups_turn(n);
     if (n->dead) return UINT64_MAX;
     log_turn(n->log);

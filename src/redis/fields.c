@@ -551,44 +551,51 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
 
 /* ---- expiring ---- */
 
-#define SWEEP     64   /* fields at once, by whoever meets them; */
-#define SWEEP_ROW 2000 /* ... when their row is due */
+#define SWEEP       64         /* fields at once, by whoever meets them; */
+#define SWEEP_ROW   256        /* ... when their row is due */
+#define SWEEP_BYTES (1u << 20) /* of names and values at once, in both cases */
 
-static void sweep(struct view *v, struct bytes key, int most)
+/* Returns true if it deleted fields and more are due. */
+static bool sweep(struct view *v, struct bytes key, int most)
 {
     struct object o;
     struct fields_edit e;
     struct elements_place p;
-    if (object_get(v, key, &o) == OBJECT_MISSED || o.type != OBJECT_HASH || !o.maps) return;
+    if (object_get(v, key, &o) == OBJECT_MISSED || o.type != OBJECT_HASH || !o.maps) return false;
     fields_begin(&e, v, &o);
     size_t facts = v->facts.size;
     struct elements *due = &e.maps.map[1];
-    for (int i = 0; i < most && is_over(v, due_first(due)); i++) {
+    size_t bytes = 0;
+    for (int i = 0; i < most && bytes < SWEEP_BYTES && is_over(v, due_first(due)); i++) {
         if (!i && !object_may_expire(v, key, v->now_ms)) break;
         (void)elements_at(due, 0, &p);
         struct bytes field = bytes_of(p.key.data + 8, p.key.size - 8);
         if (!elements_find(&e.maps.map[0], field, &p)) break;
+        bytes += p.key.size + p.value.size;
         if (!elements_remove(&e.maps.map[0], p.rank, 1) || !elements_remove(due, 0, 1)) break;
     }
     uint64_t left = e.maps.map[0].count;
+    bool more = left < o.count && !v->missed && is_over(v, due_first(due));
     fields_end(&e);
     v->facts.size = facts; /* it is not the command's doing */
     if (left < o.count) events_tell(v, 'h', "hexpired", key);
     if (!left) events_tell(v, 'g', "del", key);
+    return more;
 }
 
 void fields_sweep(struct view *v, struct bytes key)
 {
-    sweep(v, key, SWEEP);
+    (void)sweep(v, key, SWEEP);
 }
 
-void fields_sweep_row(struct view *v, struct bytes row)
+bool fields_sweep_row(struct view *v, struct bytes row)
 {
     struct bytes key = keys_due_of(row).key;
-    sweep(v, key, SWEEP_ROW);
-    if (v->missed) return;
+    bool more = sweep(v, key, SWEEP_ROW);
+    if (v->missed) return false;
     view_del(v, row); /* of a key that is gone, or has another one */
     fields_index(v, key);
+    return more;
 }
 
 void fields_index(struct view *v, struct bytes key)

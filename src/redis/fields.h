@@ -87,8 +87,9 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
 
 /* Deletes some of the key's fields whose time is over, if there are. */
 void fields_sweep(struct view *v, struct bytes key);
-/* Of a row that is due: does that, and has the row go, or come again later. */
-void fields_sweep_row(struct view *v, struct bytes row);
+/* The same for an index row that is due, which is replaced by a row for the next field, if there is
+ * one. Returns true if more fields are due already. */
+bool fields_sweep_row(struct view *v, struct bytes row);
 /* The hash came under its key by other ways than an edit: makes the row. */
 void fields_index(struct view *v, struct bytes key);
 

@@ -128,6 +128,7 @@ static void expire(struct view *v, const struct object *o)
 {
     size_t facts = v->facts.size;
     object_delete(v, o);
+    v->expired++;
     v->facts.size = facts; /* it is not the command's doing */
     events_tell(v, 'x', "expired", o->key);
 }
@@ -161,7 +162,6 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     v->hits += there;
     if (there) return OBJECT_OK;
     v->absent++;
-    v->expired++;
     if (object_may_expire(v, key, o->expire_ms))
         expire(v, o);
     else if (v->missed)

@@ -10,8 +10,6 @@
 
 #define VALUE_VERSION 1
 #define VALUE_HEAD    9
-#define EXPIRE_BATCH  64 /* keys a call deletes in a slot */
-#define EXPIRE_SLOTS  32 /* slots a call looks at */
 
 /* A replica that a split bore and that waits for its flush. */
 struct newborn {
@@ -90,9 +88,8 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->recovered_ms = r.recovered_ms;
     s->config_id = r.config_id;
     buf_append_bytes(&s->config, r.config);
-    size_t slots = (size_t)(s->slot_hi - s->slot_lo);
     s->tally = (struct tally){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
-    s->expiry_hint = mem_zalloc(slots * sizeof *s->expiry_hint);
+    sweep_reset(s);
     counts_take(s, &r, counts);
     return true;
 }
@@ -186,23 +183,12 @@ void shard_free(struct shard *s)
     space_free(s->space);
     buf_deinit(&s->batch);
     buf_deinit(&s->config);
-    buf_deinit(&s->expired);
     tally_deinit(&s->tally);
-    mem_free(s->expiry_hint);
+    sweep_deinit(&s->sweep);
     mem_free(s);
 }
 
 /* ---- applying ---- */
-
-static void hint_lower(struct shard *s, struct bytes key)
-{
-    if (key.size < KEYS_EXPIRY_HEAD) return;
-    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_DB_DUE) return;
-    uint16_t slot = be16_get(key.data);
-    uint64_t *hint = &s->expiry_hint[slot - s->slot_lo], ms = be64_get(key.data + 3);
-    if (*hint && ms < *hint) *hint = ms ? ms : 1;
-    if (*hint < s->expiry_first) s->expiry_first = *hint;
-}
 
 static bool key_is_ours(const struct shard *s, struct bytes key)
 {
@@ -214,7 +200,7 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
     switch (e->op) {
     case EFFECT_PUT:
         space_put(s->space, position, e->key, e->value);
-        hint_lower(s, e->key);
+        sweep_note_put(s, e->key);
         break;
     case EFFECT_DEL: space_del(s->space, position, e->key); break;
     case EFFECT_TRASH: space_trash(s->space, position, e->key); break;
@@ -396,12 +382,10 @@ bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed)
 /* New slots without keys behind those there are. */
 static void slots_grow(struct shard *s, uint16_t slot_hi)
 {
-    size_t had = (size_t)(s->slot_hi - s->slot_lo), slots = (size_t)(slot_hi - s->slot_lo);
+    size_t had = (size_t)(s->slot_hi - s->slot_lo);
     tally_resize(&s->tally, slot_hi);
-    s->expiry_hint = mem_realloc(s->expiry_hint, slots * sizeof *s->expiry_hint);
-    s->expiry_first = 0;
-    memset(s->expiry_hint + had, 0, (slots - had) * sizeof *s->expiry_hint);
     s->slot_hi = slot_hi;
+    sweep_widen(s, had);
 }
 
 /* Raises the base so that the next object id is above those of the right neighbour. The old rule,
@@ -529,13 +513,10 @@ void shard_lost(struct shard *s)
 {
     if (!MUTANT(MUTANT_KEEP_PENDING)) space_drop_pending(s->space);
     batch_empty(s);
-    /* What was expired may be there again. */
-    if (s->written_high > s->applied) s->expiry_first = 0;
-    memset(s->expiry_hint, 0, (size_t)(s->slot_hi - s->slot_lo) * sizeof *s->expiry_hint);
+    sweep_reset(s);
     s->written_high = s->applied;
     tally_forget_pending(&s->tally);
     s->next = s->boundary = s->passed = 0;
-    buf_deinit(&s->expired);
 }
 
 struct source {
@@ -702,97 +683,6 @@ void shard_passed(struct shard *s)
 {
     ASSERT(s->next > 0 && s->batch.size == 0);
     s->passed = s->next++;
-}
-
-/* ---- expiry ---- */
-
-struct due {
-    struct buf keys; /* blobs of engine keys */
-    uint32_t count;
-    bool more;        /* than these are due */
-    uint64_t next_ms; /* of the first one that is not due */
-    uint64_t now;
-    size_t bytes_max; /* of keys, before the last one */
-};
-
-static bool due_each(void *ctx, struct bytes key, struct bytes value)
-{
-    struct due *d = ctx;
-    (void)value;
-    uint64_t ms = be64_get(key.data + 3);
-    if (ms >= d->now || d->count == EXPIRE_BATCH || d->keys.size > d->bytes_max) {
-        if (ms < d->next_ms) d->next_ms = ms;
-        d->more |= ms < d->now; /* a key lives through the millisecond that its expiry names */
-        return false;
-    }
-    buf_blob(&d->keys, key);
-    d->count++;
-    return true;
-}
-
-static bool stop_at_first(void *ctx, struct bytes key, struct bytes value)
-{
-    (void)ctx, (void)key, (void)value;
-    return false;
-}
-
-/* 1: more are due in the slot; 0: no more; -1: missed; -2: the engine failed. */
-static int expire_slot(struct shard *s, struct view *v, uint16_t slot,
-                       bool (*touch)(void *ctx, struct view *, struct bytes row), void *ctx,
-                       int64_t wall_ms, uint64_t random)
-{
-    struct source source = {s, false, false, 0, 0};
-    struct due d = {.next_ms = UINT64_MAX, .bytes_max = s->effects_max / 8};
-    struct buf lo = {0}, hi = {0};
-
-    evaluation_begin(s, v, &source, wall_ms, random);
-    d.now = (uint64_t)v->now_ms;
-    uint8_t last = v->mixed ? KEYS_DB_DUE : KEYS_FIELDS;
-    /* A new leader knows of no slot, and most have nothing of any kind: one seek says so. */
-    keys_kind(&lo, slot, KEYS_EXPIRY);
-    keys_kind(&hi, slot, last + 1);
-    bool any =
-        s->expiry_hint[slot - s->slot_lo] ||
-        view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, stop_at_first, NULL) == VIEW_FOUND;
-    for (uint8_t kind = KEYS_EXPIRY; any && kind <= last; kind++) {
-        keys_kind(&lo, slot, kind);
-        keys_kind(&hi, slot, kind + 1);
-        (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, due_each, &d);
-    }
-    buf_deinit(&lo), buf_deinit(&hi);
-
-    struct reader keys = reader_of(buf_bytes(&d.keys));
-    bool all = true;
-    for (uint32_t i = 0; i < d.count && !v->missed; i++) all &= touch(ctx, v, reader_blob(&keys));
-    buf_deinit(&d.keys);
-    if (v->missed) return source.failed ? -2 : -1;
-    s->expiry_hint[slot - s->slot_lo] = d.next_ms && all ? d.next_ms : 1;
-    buf_append_bytes(&s->expired, buf_bytes(&v->notices));
-    if (v->notices.size) s->expired_at = s->next;
-    if (view_wrote(v)) batch_add(s, v);
-    return d.more && all;
-}
-
-int64_t shard_expire(struct shard *s, struct view *v,
-                     bool (*touch)(void *ctx, struct view *, struct bytes row), void *ctx,
-                     int64_t wall_ms, uint64_t random)
-{
-    uint32_t looked = 0;
-    bool due = s->expiry_first <= (uint64_t)wall_ms;
-    uint64_t next = due ? UINT64_MAX : s->expiry_first;
-    if (s->boundary || s->sealed) return 1;
-    for (uint16_t slot = s->slot_lo; due && slot < s->slot_hi; slot++) {
-        uint64_t *hint = &s->expiry_hint[slot - s->slot_lo];
-        if (*hint <= (uint64_t)wall_ms) {
-            if (s->batch.size >= s->batch_max || looked++ >= EXPIRE_SLOTS) return 1;
-            int more = expire_slot(s, v, slot, touch, ctx, wall_ms, random);
-            if (more) return more;
-        }
-        if (*hint < next) next = *hint;
-    }
-    s->expiry_first = next;
-    if (next > (uint64_t)wall_ms + 60000) return 60000;
-    return (int64_t)next > wall_ms + SHARD_EXPIRE_MS ? (int64_t)next - wall_ms : SHARD_EXPIRE_MS;
 }
 
 /* ---- the rest ---- */

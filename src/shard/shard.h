@@ -34,6 +34,7 @@
 
 #include "ring/slot.h"
 #include "shard/birth.h"
+#include "shard/sweep.h"
 #include "shard/tally.h"
 #include "shard/view.h"
 #include "store/space.h"
@@ -80,15 +81,12 @@ struct shard {
     uint64_t next;         /* position of the open batch */
     uint64_t written_high; /* highest position written to the space: above applied while something
                               is pending */
-    struct buf expired;    /* notices that shard_expire gave rise to, for the owner to take */
-    uint64_t expired_at;   /* ... once this position is applied */
     uint32_t objects;      /* object ids used in the open batch */
     uint64_t boundary; /* position of a split, seal or merge in the batch or proposed; 0: none */
     uint64_t passed;   /* position of the last entry that shard_passed let by; 0: none */
     uint64_t upto;    /* whoever has applied that has all that the last evaluation read and wrote */
     struct buf batch; /* value of the entry to propose: header and effects; empty: nothing */
-    uint64_t *expiry_hint; /* per slot: no key expires before this (ms); 0: not known */
-    uint64_t expiry_first; /* none of these is less */
+    struct sweep sweep;
 
     uint64_t flushed;              /* position up to which the engine has everything */
     size_t batch_max, effects_max; /* bytes: SHARD_BATCH_MAX and SHARD_EFFECTS_MAX, or less */
@@ -182,15 +180,6 @@ void shard_proposed(struct shard *s);
 /* Something else than a batch (a configuration) was proposed at `next`. The batch is empty: what
  * was evaluated for that position is in the space already. */
 void shard_passed(struct shard *s);
-
-/* Deletes what has expired, a bounded number, as effects in the batch. `touch` is given the row
- * that says when (keys.h, 'x' and 'y'), and looks at what it is about, which deletes it; false: not
- * now. Returns ms until it is worth calling again, unless keys are written: 1, or SHARD_EXPIRE_MS
- * at least; -1: the view missed, fetch and call again; -2: the engine failed to read. */
-#define SHARD_EXPIRE_MS 100
-int64_t shard_expire(struct shard *s, struct view *v,
-                     bool (*touch)(void *ctx, struct view *v, struct bytes row), void *ctx,
-                     int64_t wall_ms, uint64_t random);
 
 /* ---- flushing ---- */
 bool shard_flush(struct shard *s);        /* starts; false: one runs already, or nothing to flush */

@@ -419,6 +419,7 @@ void view_rewind(struct view *v, struct view_mark to)
     v->missed = v->untouched = false;
     v->refused = VIEW_ALLOWED;
     v->notices.size = to.notices;
+    v->expired = to.expired;
     if (effects == v->effects.size) return;
     v->effects.size = effects;
     v->overwritten = 0;

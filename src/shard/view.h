@@ -111,7 +111,7 @@ struct view {
     struct script_runner *scripts; /* the runner's, for EVAL and its like; NULL after view_begin */
     struct content_ahead *ahead; /* what of the command is written already; NULL after view_begin */
     const struct made_ahead *taken; /* the same of effects that were made elsewhere */
-    uint32_t hits, absent, expired; /* keys that were looked up: there, not there, just over */
+    uint32_t hits, absent, expired; /* keys that were found, not found, deleted as expired */
     uint64_t work, work_max;        /* ns, or so, that it has taken; and may (view_begin: any) */
     struct view_meters meters;      /* zero after view_begin */
     view_toucher *touch;            /* the runner's; NULL after view_begin: any key will do */
@@ -198,10 +198,11 @@ void view_miss_all(struct view *v, struct bytes lo, struct bytes hi);
 
 struct view_mark {
     size_t effects, notices; /* bytes of each */
+    uint32_t expired;
 };
 static inline struct view_mark view_mark(const struct view *v)
 {
-    return (struct view_mark){v->effects.size, v->notices.size};
+    return (struct view_mark){v->effects.size, v->notices.size, v->expired};
 }
 /* Undoes what was written and published since, and that anything missed or
  * was refused. Only for what puts, deletes, trashes and counts. */

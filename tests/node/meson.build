@@ -34,6 +34,8 @@ test('node_trace', executable('test_trace', 'test_trace.c', 'cluster.c', include
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_once', executable('test_once', 'test_once.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+test('node_expiry', executable('test_expiry', 'test_expiry.c', 'cluster.c', planted, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_health', executable('test_health', 'test_health.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_clock', executable('test_clock', 'test_clock.c', 'cluster.c', planted, include_directories: test_inc,

@@ -243,15 +243,27 @@ static void lose(struct rig *r)
     shard_lead(r->leader.shard, r->leader.shard->applied + 1);
 }
 
+/* ctx: NULL, or a flag that says that all keys are locked. */
 static bool touch(void *ctx, struct view *v, struct bytes row)
 {
-    (void)ctx;
     struct object o;
+    if (ctx && *(bool *)ctx) return false;
     if (row.data[2] == KEYS_ONCE_EXPIRY)
         once_expire(v, row);
     else
         (void)object_get(v, keys_user(row, KEYS_EXPIRY_HEAD), &o);
-    return true;
+    return false;
+}
+
+static enum sweep_result sweep(struct rig *r, uint64_t budget_ns, bool locked)
+{
+    struct buf notices = {0};
+    uint64_t keys = 0;
+    struct sweep_step step = {
+        .fn = touch, .ctx = &locked, .now_ms = r->now_ms, .budget_ns = budget_ns};
+    sweep_collect(r->leader.shard, &notices, &keys);
+    buf_deinit(&notices);
+    return sweep_step(r->leader.shard, &r->view, &step);
 }
 
 /* ---- random commands ---- */
@@ -336,10 +348,7 @@ static void random_run(uint64_t seed, uint32_t miss_ppm)
         case 16:
             if (prng_below(&r->random, 5) == 0) restart_follower(r);
             break;
-        case 17:
-            (void)shard_expire(r->leader.shard, &r->view, touch, NULL, r->now_ms,
-                               prng_u64(&r->random));
-            break;
+        case 17: (void)sweep(r, 1 + prng_below(&r->random, 300000), false); break;
         case 18: settle(r); break;
         }
         space_cache_turn(r->leader.cache);
@@ -604,7 +613,7 @@ TEST(no_command_shows_a_system_row)
 static void expire_all(struct rig *r)
 {
     for (int i = 0; i < 100; i++) {
-        if (shard_expire(r->leader.shard, &r->view, touch, NULL, r->now_ms, 1) >= 100) break;
+        if (sweep(r, 100000, false) == SWEEP_DONE) break;
         propose(r);
     }
     settle(r);
@@ -672,13 +681,48 @@ TEST(an_expiry_that_was_lost_with_the_leadership_is_done_by_the_next)
     (void)evaluate(r, line, &saw);
     settle(r);
     r->now_ms += 20;
-    for (int i = 0; i < 10 && !r->leader.shard->batch.size; i++)
-        (void)shard_expire(r->leader.shard, &r->view, touch, NULL, r->now_ms, 1);
+    for (int i = 0; i < 10 && !r->leader.shard->batch.size; i++) (void)sweep(r, 100000, false);
     assert_true(r->leader.shard->batch.size > 0);
     lose(r);
     assert_int_equal(r->leader.shard->keys, 1);
     expire_all(r);
     assert_int_equal(r->leader.shard->keys, 0);
+    rig_free(r);
+}
+
+TEST(a_key_that_was_locked_during_one_pass_expires_in_the_next)
+{
+    struct rig *r = rig_new(1, 0);
+    uint64_t saw;
+    char key[40], line[80];
+    snprintf(line, sizeof line, "SET %s v PX 10", random_key(r, key));
+    (void)evaluate(r, line, &saw);
+    r->now_ms += 20;
+    assert_int_equal(sweep(r, UINT32_MAX, true), SWEEP_DONE);
+    settle(r);
+    assert_int_equal(r->leader.shard->keys, 1);
+    expire_all(r);
+    assert_int_equal(r->leader.shard->keys, 0);
+    rig_free(r);
+}
+
+TEST(a_key_that_is_set_behind_the_sweep_in_the_same_slot_expires)
+{
+    struct rig *r = rig_new(1, 0);
+    uint64_t saw;
+    char key[40], line[80];
+    (void)random_key(r, key);
+    snprintf(line, sizeof line, "SET {%s}late v PX 100000", key);
+    (void)evaluate(r, line, &saw);
+    while (r->leader.shard->sweep.from.size == 0) /* until it has passed the slot's 'x' rows */
+        assert_int_equal(sweep(r, 1, false), SWEEP_MORE);
+    snprintf(line, sizeof line, "SET {%s}soon v PX 10", key);
+    (void)evaluate(r, line, &saw);
+    expire_all(r);
+    assert_int_equal(r->leader.shard->keys, 2);
+    r->now_ms += 20;
+    expire_all(r);
+    assert_int_equal(r->leader.shard->keys, 1);
     rig_free(r);
 }
 
@@ -715,20 +759,14 @@ TEST(active_expiry_after_a_restart_asks_for_what_is_not_in_memory)
     assert_int_equal(r->leader.shard->keys, 1);
     shard_lead(r->leader.shard, r->leader.shard->applied + 1);
     r->now_ms += 20;
-    int64_t wait;
     int fetches = 0;
-    while ((wait = shard_expire(r->leader.shard, &r->view, touch, NULL, r->now_ms, 1)) <
-           SHARD_EXPIRE_MS) {
-        if (wait >= 0) continue;
-        assert_int_equal(wait, -1);
-        assert_true(++fetches < 1000);
-        struct space_fetch f = {.done = done, .limit = 1024};
-        buf_append_bytes(&f.lo, buf_bytes(&r->view.miss_lo));
-        buf_append_bytes(&f.hi, buf_bytes(&r->view.miss_hi));
-        space_fetch(r->leader.shard->space, &f);
-        pool_finish(&r->leader.pool);
-        buf_deinit(&f.lo);
-        buf_deinit(&f.hi);
+    for (enum sweep_result result; (result = sweep(r, 100000, false)) != SWEEP_DONE;) {
+        if (result == SWEEP_MORE) continue;
+        assert_int_equal(result, SWEEP_MISS);
+        assert_int_equal(++fetches, 1); /* one prefetch covers all slots */
+        struct sweep_prefetch *p = sweep_prefetch_new(r->leader.shard, touch, r->now_ms);
+        assert_true(sweep_prefetch_run(p));
+        sweep_prefetch_free(p);
     }
     assert_true(fetches > 0);
     settle(r);

@@ -251,10 +251,12 @@ static bool expired(struct away *a)
     struct shard_task task = {.run = expire, .ctx = a, .block = true, .db = r->db};
     uint64_t saw;
     if (!view_wrote(&a->view)) return true;
+    a->view.expired = 0; /* the sweep or another command may have deleted the keys meanwhile */
     if (a->era != g->era || !group_begins(g)) return false;
     if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), a->seed, &saw) != SHARD_DONE)
         return false;
     if (!view_wrote(&n->view)) return true;
+    a->view.expired = n->view.expired;
     request_notices(r, buf_bytes(&n->view.notices));
     if (n->stale.wanted) (void)seat_stale(g, r->command, &r->args, (struct bytes){0}, 0);
     a->hold = group_hold(g, saw, true);

@@ -444,6 +444,7 @@ static void on_answered(struct transaction *t, uint8_t outcome)
             client_saw(t->r->client, t->part[i].group, t->part[i].upto);
         }
         t->node->stats.txn_committed++;
+        t->node->stats.expired += t->expired;
         request_notices(t->r, buf_bytes(&t->notices));
         transaction_answer(t);
         break;

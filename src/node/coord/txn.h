@@ -84,6 +84,7 @@ struct transaction {
     struct prng random;    /* ... to come to the same keys again */
     struct map missed;     /* hash of a collection -> how often a row of it was */
     struct buf reply, error, notices;
+    uint32_t expired; /* keys that its effects delete as expired */
     struct {
         struct buf row, lo, hi, ahead;
         uint32_t from, to;

@@ -281,6 +281,7 @@ static void vote(struct transaction *t, const struct view *v)
     if (t->view || t->roams) transaction_put_all_items(t);
     split_effects(t, v);
     buf_append_bytes(&t->notices, buf_bytes(&v->notices));
+    t->expired = v->expired;
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);
     else

@@ -172,6 +172,8 @@ struct node {
     struct scripts scripts;
     const struct local_row **locals; /* [command_index]: who answers it, if this node does */
     struct scrub *scrub;
+    struct expiry *expiry;
+    struct shadows *shadows;
     struct forgets *forgets; /* that are over everywhere (txn_forget.c) */
     struct list txns;    /* transactions over groups that clients of this node wait for (txn.c) */
     struct list cuts;    /* that are being made here (cut.c) */

@@ -82,6 +82,7 @@ struct node_stats {
         learned, refused_full, refused_memory, expired, snapshots_sent, snapshots_taken;
     uint64_t keys_found, keys_absent; /* by commands that only read */
     uint64_t net_in, net_out;
+    uint64_t expiry_prefetches;
     uint64_t denied[DENIED_AUTH + 1];
     uint64_t stuck; /* clients that were closed for reading nothing */
     uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */

@@ -340,8 +340,7 @@ static void bury(struct group *g)
 {
     struct node *n = g->node;
     const struct group *heir = g->heir;
-    bool used = is_flushing(g) || g->expire_fetching || g->learns || g->installing ||
-                (heir && is_flushing(heir));
+    bool used = is_flushing(g) || g->learns || g->installing || (heir && is_flushing(heir));
     if (used || g->bearing || n->now < g->flush_retry_at || group_is_heir(g)) return;
     if (heir && !heir->dying) {
         bury_with_heir(g);

@@ -412,7 +412,7 @@ static void install_start(struct installing *i)
     struct group *g = i->group;
     struct node *n = g->node;
     if (i->in || i->busy) return;
-    if (g->shard && (space_flushing(g->shard->space) || g->expire_fetching)) return;
+    if (g->shard && space_flushing(g->shard->space)) return;
     if (group_is_heir(g)) return; /* what it took over is written down first */
     shard_free(g->shard);
     g->shard = NULL;

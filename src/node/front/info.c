@@ -157,6 +157,7 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->keys_found, (unsigned long long)s->keys_absent,
                (unsigned long long)s->expired, (unsigned long long)n->usage.errors,
                (unsigned long long)s->net_out);
+    buf_printf(out, "expiry_prefetches:%llu\r\n", (unsigned long long)s->expiry_prefetches);
     static const char *const denied[] = {"", "cmd", "db", "key", "channel", "auth"};
     for (int i = DENIED_COMMAND; i <= DENIED_AUTH; i++)
         buf_printf(out, "acl_access_denied_%s:%llu\r\n", denied[i],

@@ -18,6 +18,7 @@ struct group *group_at(struct node *n, uint32_t id)
         g->era = (uint32_t)n->config.age.counters & ~1u; /* even while it does not lead */
         list_init(&g->waiting);
         list_init(&g->pins);
+        list_init(&g->expiry.link);
         list_init(&g->gathering);
         g->look.ring = n->seat->look;
         group_busy(g);

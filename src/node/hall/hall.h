@@ -31,11 +31,14 @@ uint32_t pins_of(const struct node *n, uint64_t cut);
 /* That has all of them; NULL: none. */
 struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi);
 
-/* ---- check.c, flush.c, scrub.c ---- */
+/* ---- check.c, flush.c, scrub.c, shadow.c ---- */
 void seats_check(struct node *n);
 void seats_flush(struct node *n);
 void scrub_init(struct node *n);
 void scrub_free(struct node *n);
 void scrub_look(struct node *n);
+void shadows_init(struct node *n);
+void shadows_free(struct node *n);
+void shadows_look(struct node *n);
 
 #endif

@@ -100,7 +100,7 @@ static void look_done(void *ctx)
 static bool may_lose(struct group *g)
 {
     if (!paxos_installing(g->px) || (g->doubt && g->lone)) return false;
-    if (g->installing || g->expire_fetching || g->bearing || group_is_heir(g)) return false;
+    if (g->installing || g->bearing || group_is_heir(g)) return false;
     return !g->shard || !space_flushing(g->shard->space);
 }
 

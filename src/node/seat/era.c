@@ -67,7 +67,7 @@ void group_era_begin(struct group *g)
     g->time_ms = 0;
     g->read_confirmed =
         g->read_open++; /* rounds rise for the machine's whole life, not from era to era */
-    g->expire_at_ms = 0;
+    g->expiry.resume_ms = 0;
     g->node->stats.elections++;
     shard_lead(g->shard, paxos_next_position(g->px));
     g->node->state_at = 0; /* nodes without a replica learn from states who leads */

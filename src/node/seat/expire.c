@@ -1,88 +1,197 @@
-/* A leader deletes what has expired, a little at a time. */
+#include "node/seat/expire.h"
 #include "node/seat/seat.h"
-#include "redis/stage.h"
+#include "base/mem.h"
 #include "redis/content.h"
 #include "redis/fields.h"
 #include "redis/once.h"
+#include "redis/stage.h"
 #include "shard/keys.h"
 
-/* To look at an expired key is to delete it (redis/object.h). What is locked is left to whoever has
- * it. */
-static bool touch(void *ctx, struct view *v, struct bytes row)
+#define STEP_NS        500000u /* of estimated work: about 100 keys */
+#define COMMAND_NS     12000u  /* added to a step for each command: one key alone in its slot */
+#define STEP_NS_MAX    (10 * MS)
+#define PASS_PAUSE_MS  100
+#define RETRY_MS       1000  /* after a failed read */
+#define SLEEP_MS_MAX   60000 /* because the time of day may jump */
+#define PREFETCHES_MAX 3     /* without progress, before a step waits for the disk itself */
+
+struct expiry {
+    struct node *node;
+    struct list ready, cold; /* groups that wait for a step, and for a prefetch */
+    uint64_t evaluated;      /* stats.evaluated at the end of the previous iteration */
+
+    struct sweep_prefetch *prefetch; /* NULL: none is running */
+    struct group *prefetch_group;
+    uint32_t prefetch_era;
+    bool prefetch_failed;
+    struct io_work work;
+};
+
+void expiry_init(struct node *n)
+{
+    n->expiry = mem_zalloc(sizeof *n->expiry);
+    n->expiry->node = n;
+    list_init(&n->expiry->ready);
+    list_init(&n->expiry->cold);
+}
+
+void expiry_free(struct node *n)
+{
+    sweep_prefetch_free(n->expiry->prefetch);
+    mem_free(n->expiry);
+}
+
+/* ---- deleting ---- */
+
+/* Reading an expired key or token deletes it (redis/object.h). This is a sweep_fn. */
+static bool delete_due(void *ctx, struct view *v, struct bytes row)
+{
+    struct keys_due due = keys_due_of(row);
+    struct object o;
+    (void)ctx;
+    v->db = due.db;
+    switch (due.kind) {
+    case KEYS_FIELDS: return fields_sweep_row(v, row);
+    case KEYS_AHEAD: content_ahead_expire(v, row); break;
+    case KEYS_ONCE_EXPIRY: once_expire(v, row); break;
+    default: (void)object_get(v, due.key, &o); break;
+    }
+    return false;
+}
+
+/* A locked key is left to the transaction that holds the lock. */
+static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
 {
     const struct group *g = ctx;
     struct keys_due due = keys_due_of(row);
-    struct object o;
     if (due.kind == KEYS_AHEAD && stage_goes_on(v, &g->locks, row)) return false;
-    if (due.kind == KEYS_ONCE_EXPIRY || due.kind == KEYS_AHEAD) {
-        (due.kind == KEYS_AHEAD ? content_ahead_expire : once_expire)(v, row);
-        return true;
+    if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELDS) {
+        if (locks_bar(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
+        if (g->node->stale.wanted) seat_stale_key(g->node, due.key, 0);
+        node_equip(g->node, 0, v);
     }
-    if (locks_bar(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
-    if (g->node->stale.wanted) seat_stale_key(g->node, due.key, 0);
-    v->db = due.db;
-    node_equip(g->node, 0, v);
-    if (due.kind == KEYS_FIELDS)
-        fields_sweep_row(v, row);
-    else
-        (void)object_get(v, due.key, &o);
-    g->node->stats.expired += v->expired;
-    v->expired = 0;
-    return true;
+    return delete_due(NULL, v, row);
 }
 
-static void expire_fetched(void *ctx, struct space_fetch *f)
+/* ---- scheduling ---- */
+
+static bool is_leading(const struct group *g)
 {
-    struct group *g = ctx;
-    node_begin(g->node);
-    group_busy(g);
-    g->expire_fetching = false;
-    if (f->result != ENGINE_E_IO)
-        g->expire_at_ms = 0;
-    else
-        (void)rebuild_unread(g);
+    return g->leading && g->shard && !g->broken;
 }
 
-static void expire_fetch(struct group *g)
+static void pause_for(struct group *g, int64_t ms)
 {
-    struct space_fetch *f = &g->expire_fetch;
-    const struct view *v = &g->node->view;
-    buf_clear(&f->lo);
-    buf_clear(&f->hi);
-    buf_append_bytes(&f->lo, buf_bytes(&v->miss_lo));
-    buf_append_bytes(&f->hi, buf_bytes(&v->miss_hi));
-    f->limit = 1024;
-    f->reverse = v->miss_reverse;
-    f->done = expire_fetched;
-    f->ctx = g;
-    g->expire_fetching = true;
-    space_fetch(g->shard->space, f);
+    g->expiry.resume_ms = group_time_ms(g) + ms;
+    group_look_at(g, g->node->now + (uint64_t)ms * MS);
 }
 
-/* That a key has expired is told once its deletion is applied. */
-static bool all_told(struct group *g)
+/* Notifications are published, and keys counted, only after the deletion is applied. */
+static void collect(struct group *g)
 {
-    struct shard *s = g->shard;
-    if (!s->expired.size) return true;
-    if (s->applied < s->expired_at && !MUTANT(MUTANT_EXPIRED_EARLY)) return false;
-    buf_append_bytes(&g->node->notices, buf_bytes(&s->expired));
-    buf_deinit(&s->expired);
-    return true;
+    sweep_collect(g->shard, &g->node->notices, &g->node->stats.expired);
 }
 
 void group_expire(struct group *g)
 {
     struct node *n = g->node;
-    if (!g->leading || !all_told(g) || g->expire_fetching || !group_can_write(g)) return;
-    int64_t now_ms = group_time_ms(g);
-    if (now_ms < g->expire_at_ms)
-        return group_look_at(g, n->now + (uint64_t)(g->expire_at_ms - now_ms) * MS);
-    uint64_t before = g->shard->batch.size;
-    int64_t wait = shard_expire(g->shard, &n->view, touch, g, now_ms, io_random(n->io));
-    if (wait == -1) expire_fetch(g);
-    g->expire_at_ms = now_ms + (wait < 0 ? 1000 : wait < SHARD_EXPIRE_MS ? wait : SHARD_EXPIRE_MS);
-    group_look_at(g, n->now + (uint64_t)(wait < 0 ? 1000 : wait) * MS);
-    if (g->shard->batch.size == before) return;
-    g->dirty = true;
-    group_wake(g);
+    struct expiry *x = n->expiry;
+    if (!is_leading(g)) return;
+    collect(g);
+    if (!list_empty(&g->expiry.link) || (x->prefetch && x->prefetch_group == g)) return;
+    uint64_t now_ms = (uint64_t)group_time_ms(g), due_ms = sweep_due_ms(g->shard);
+    uint64_t wait_ms = due_ms < now_ms                  ? 0
+                       : due_ms - now_ms < SLEEP_MS_MAX ? due_ms - now_ms + 1
+                                                        : SLEEP_MS_MAX;
+    if (now_ms + wait_ms < (uint64_t)g->expiry.resume_ms)
+        wait_ms = (uint64_t)g->expiry.resume_ms - now_ms;
+    if (wait_ms) return group_look_at(g, n->now + wait_ms * MS);
+    list_push(&x->ready, &g->expiry.link);
+}
+
+static void prefetch_run(void *ctx) /* on a pool thread */
+{
+    struct expiry *x = ctx;
+    x->prefetch_failed = !sweep_prefetch_run(x->prefetch);
+}
+
+static void prefetch_done(void *ctx)
+{
+    struct expiry *x = ctx;
+    struct group *g = x->prefetch_group;
+    node_begin(x->node);
+    sweep_prefetch_free(x->prefetch);
+    x->prefetch = NULL;
+    if (x->prefetch_failed && is_leading(g) && g->era == x->prefetch_era) {
+        pause_for(g, RETRY_MS);
+        (void)rebuild_unread(g);
+    }
+    group_expire(g);
+}
+
+static void prefetch_start(struct expiry *x, struct group *g)
+{
+    g->expiry.prefetches++;
+    x->prefetch = sweep_prefetch_new(g->shard, delete_due, group_time_ms(g));
+    x->prefetch_group = g;
+    x->prefetch_era = g->era;
+    x->work = (struct io_work){.run = prefetch_run, .done = prefetch_done, .ctx = x};
+    x->node->stats.expiry_prefetches++;
+    io_work(x->node->io, &x->work);
+}
+
+static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
+{
+    struct node *n = x->node;
+    bool block = g->expiry.prefetches >= PREFETCHES_MAX; /* the cache is too small to keep them */
+    struct sweep_step step = {.fn = delete_unless_locked,
+                              .ctx = g,
+                              .now_ms = group_time_ms(g),
+                              .random = io_random(n->io),
+                              .budget_ns = block ? 1 : budget_ns,
+                              .block = block};
+    size_t batch_before = g->shard->batch.size;
+    io_doing(n->io, "expiring keys", g->id);
+    collect(g);
+    enum sweep_result result = sweep_step(g->shard, &n->view, &step);
+    if (step.advanced) g->expiry.prefetches = 0;
+    if (g->shard->batch.size != batch_before) {
+        g->dirty = true;
+        group_wake(g);
+    }
+    switch (result) {
+    case SWEEP_MORE: list_push(&x->ready, &g->expiry.link); break;
+    case SWEEP_MISS: list_push(&x->cold, &g->expiry.link); break;
+    case SWEEP_WAIT: group_look_at(g, 0); break;
+    case SWEEP_FAILED: pause_for(g, RETRY_MS); break;
+    case SWEEP_DONE:
+        g->expiry.resume_ms = step.now_ms + PASS_PAUSE_MS;
+        group_expire(g); /* sets the timer */
+        break;
+    }
+}
+
+/* Returns the next group of the queue that still leads, or NULL. */
+static struct group *queue_pop(struct list *queue)
+{
+    for (struct list *link; (link = list_pop(queue));) {
+        struct group *g = LIST_OF(link, struct group, expiry.link);
+        if (is_leading(g)) return g;
+    }
+    return NULL;
+}
+
+bool expiry_turn(struct node *n)
+{
+    struct expiry *x = n->expiry;
+    uint64_t commands = n->stats.evaluated - x->evaluated; /* wraps if the counters were reset */
+    uint64_t budget_ns =
+        commands < STEP_NS_MAX / COMMAND_NS ? STEP_NS + commands * COMMAND_NS : STEP_NS_MAX;
+    x->evaluated = n->stats.evaluated;
+
+    /* A group that cannot write now is queued again by group_expire when that changes. */
+    struct group *g = queue_pop(&x->ready);
+    if (g && group_can_write(g)) run_step(x, g, budget_ns);
+    if (!x->prefetch && (g = queue_pop(&x->cold))) prefetch_start(x, g);
+    return !list_empty(&x->ready);
 }

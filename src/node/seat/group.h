@@ -3,6 +3,7 @@
 #define SYNOD_NODE_SEAT_GROUP_H
 
 #include "node/core/core.h"
+#include "node/seat/expire.h"
 #include "paxos/msg.h"
 #include "shard/lock_queue.h"
 #include "shard/shard.h"
@@ -181,9 +182,7 @@ struct group {
     struct list waiting; /* requests in their order, each with its cause */
     int64_t time_ms;     /* of the group, at time_at (group_time_ms) */
     uint64_t time_at;
-    int64_t expire_at_ms;
-    struct space_fetch expire_fetch;
-    bool expire_fetching;
+    struct group_expiry expiry;
     uint64_t flush_retry_at;
     uint64_t
         chosen_durable; /* what a restart would know to be chosen, at least; as told to peers */

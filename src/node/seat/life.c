@@ -187,8 +187,6 @@ void group_free(struct group *g)
         buf_deinit(&g->later[(g->later_head + i) % g->later_capacity].frame);
     mem_free(g->later);
     for (int i = 0; i < GROUP_PAST_ERAS; i++) mem_free(g->past[i]);
-    buf_deinit(&g->expire_fetch.lo);
-    buf_deinit(&g->expire_fetch.hi);
     buf_deinit(&g->config_wanted);
     shard_free(g->shard);
     watch_clear(&g->watch);

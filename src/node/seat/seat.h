@@ -55,9 +55,6 @@ int64_t group_time_ms(struct group *g);
 struct hold group_hold(struct group *g, uint64_t saw, bool wrote);
 enum hold_state group_hold_state(struct group *g, const struct hold *h);
 
-/* ---- expire.c ---- */
-void group_expire(struct group *g);
-
 /* ---- group.c ---- */
 void group_emit(void *ctx, const struct paxos_effect *fx); /* ctx: the group; paxos' sink */
 void group_ring_grow(struct group *g, uint32_t wanted);

@@ -1,0 +1,390 @@
+#include "shard/sweep.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+#include "shard/keys.h"
+#include "shard/shard.h"
+
+#define CHUNK_ROWS     32   /* index rows in one evaluation */
+#define SEEK_NS        4000 /* estimated cost of reading a range of the index */
+#define ROW_NS         3000 /* estimated cost of one deletion, beyond what the view counts */
+#define PREFETCH_SLOTS 512
+#define PREFETCH_NS    4000000u   /* of estimated work: about 600 keys or hash fields */
+#define PREFETCH_BYTES (4u << 20) /* of values; the engine's cache must be able to keep them */
+
+/* ---- hints ---- */
+
+static size_t slot_count(const struct shard *s)
+{
+    return (size_t)(s->slot_hi - s->slot_lo);
+}
+
+static uint64_t *hint_of(const struct shard *s, uint16_t slot)
+{
+    return &s->sweep.hint_ms[slot - s->slot_lo];
+}
+
+static void lower(uint64_t *ms, uint64_t to)
+{
+    if (to < *ms) *ms = to;
+}
+
+static uint64_t row_ms(struct bytes row)
+{
+    return be64_get(row.data + 3);
+}
+
+void sweep_widen(struct shard *s, size_t slots_before)
+{
+    struct sweep *w = &s->sweep;
+    w->hint_ms = mem_realloc(w->hint_ms, slot_count(s) * sizeof *w->hint_ms);
+    memset(w->hint_ms + slots_before, 0, (slot_count(s) - slots_before) * sizeof *w->hint_ms);
+    w->first_ms = 0;
+}
+
+void sweep_deinit(struct sweep *w)
+{
+    mem_free(w->hint_ms);
+    buf_deinit(&w->from);
+    buf_deinit(&w->pending.notices);
+    *w = (struct sweep){0};
+}
+
+void sweep_reset(struct shard *s)
+{
+    /* An idle group that leads again need not read its index, unless deletions were lost. */
+    uint64_t first_ms = s->written_high > s->applied ? 0 : sweep_due_ms(s);
+    sweep_deinit(&s->sweep);
+    s->sweep.hint_ms = mem_zalloc(slot_count(s) * sizeof *s->sweep.hint_ms);
+    s->sweep.first_ms = first_ms;
+}
+
+void sweep_note_put(struct shard *s, struct bytes key)
+{
+    if (key.size < KEYS_EXPIRY_HEAD) return;
+    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_DB_DUE) return;
+    uint16_t slot = be16_get(key.data);
+    lower(hint_of(s, slot), row_ms(key));
+    lower(&s->sweep.first_ms, row_ms(key));
+    if (slot == s->sweep.slot && !MUTANT(MUTANT_SWEEP_FORGETS_NEW_ROW))
+        lower(&s->sweep.next_ms, row_ms(key));
+}
+
+uint64_t sweep_due_ms(const struct shard *s)
+{
+    return s->sweep.slot || s->sweep.from.size ? 0 : s->sweep.first_ms;
+}
+
+/* Returns the first slot from `slot` on that may have due rows, or at least slot_hi. */
+static uint16_t next_due_slot(const struct shard *s, uint16_t slot, int64_t now_ms)
+{
+    if (slot < s->slot_lo) slot = s->slot_lo;
+    while (slot < s->slot_hi && *hint_of(s, slot) >= (uint64_t)now_ms) slot++;
+    return slot;
+}
+
+/* ---- chunks: the due rows of one kind in one slot, in one evaluation ---- */
+
+struct chunk {
+    sweep_fn *fn;
+    void *ctx;
+    uint64_t budget_ns;
+    bool repeat; /* call fn again for a row that is partly done, instead of stopping there */
+    struct bytes from;
+    uint64_t hint_ms;
+
+    struct buf to;    /* where the next chunk starts; empty: the slot is done */
+    uint64_t next_ms; /* of the earliest row that was seen and remains */
+    uint64_t cost_ns;
+    bool within_row;
+
+    const struct view *view;
+    struct buf rows; /* blobs */
+    uint32_t row_count;
+};
+
+static void index_key(struct buf *out, uint16_t slot, uint8_t kind, uint64_t ms)
+{
+    uint8_t time[8];
+    be64_put(time, ms);
+    keys_kind(out, slot, kind);
+    buf_append(out, time, sizeof time);
+}
+
+static void key_set(struct buf *out, struct bytes key)
+{
+    buf_clear(out);
+    buf_append_bytes(out, key);
+}
+
+static bool chunk_add_row(void *ctx, struct bytes row, struct bytes value)
+{
+    struct chunk *c = ctx;
+    uint8_t kind = row.data[2];
+    (void)value;
+    if (row_ms(row) >= (uint64_t)c->view->now_ms) { /* a key lives through its last millisecond */
+        c->next_ms = row_ms(row);
+        if (kind < KEYS_DB_DUE) index_key(&c->to, be16_get(row.data), kind + 1, c->hint_ms);
+        return false;
+    }
+    if (c->row_count == CHUNK_ROWS || c->rows.size > c->view->effects_max / 8) {
+        key_set(&c->to, row);
+        return false;
+    }
+    buf_blob(&c->rows, row);
+    c->row_count++;
+    return true;
+}
+
+static bool chunk_is_spent(const struct chunk *c, const struct view *v)
+{
+    return c->cost_ns + v->work >= c->budget_ns || v->effects.size > v->effects_max / 4;
+}
+
+static void chunk_delete_rows(struct chunk *c, struct view *v)
+{
+    struct reader rows = reader_of(buf_bytes(&c->rows));
+    for (uint32_t i = 0; i < c->row_count && !v->missed; i++) {
+        struct bytes row = reader_blob(&rows);
+        if (i > 0 && chunk_is_spent(c, v)) return key_set(&c->to, row);
+        do c->within_row = c->fn(c->ctx, v, row);
+        while (c->within_row && c->repeat && !v->missed && !chunk_is_spent(c, v));
+        c->cost_ns += ROW_NS;
+        if (c->within_row) return key_set(&c->to, row);
+        if (!view_has_written(v, row) && !MUTANT(MUTANT_SWEEP_FORGETS_LOCKED))
+            lower(&c->next_ms, row_ms(row));
+    }
+}
+
+static void chunk_run(void *ctx, struct view *v)
+{
+    struct chunk *c = ctx;
+    struct buf end = {0};
+    c->view = v;
+    c->next_ms = UINT64_MAX;
+    c->cost_ns = SEEK_NS;
+    keys_kind(&end, be16_get(c->from.data), KEYS_DB_DUE + 1);
+    (void)view_range(v, c->from, buf_bytes(&end), false, chunk_add_row, c);
+    chunk_delete_rows(c, v);
+    c->cost_ns += v->work;
+    buf_deinit(&end);
+    buf_deinit(&c->rows);
+}
+
+/* ---- steps ---- */
+
+static void visit_end(struct sweep *w)
+{
+    buf_clear(&w->from);
+    w->within_row = false;
+    w->slot++;
+}
+
+/* Moves the sweep past a chunk whose deletions have joined the batch. */
+static void chunk_commit(struct shard *s, const struct chunk *c, const struct view *v)
+{
+    struct sweep *w = &s->sweep;
+    if (view_wrote(v)) {
+        w->pending.position = s->next;
+        w->pending.bytes += v->effects.size + v->notices.size;
+        w->pending.keys += v->expired;
+        buf_append_bytes(&w->pending.notices, buf_bytes(&v->notices));
+    }
+    lower(&w->next_ms, c->next_ms);
+    w->within_row = c->within_row;
+    if (c->to.size) return key_set(&w->from, buf_bytes(&c->to));
+    *hint_of(s, w->slot) = w->next_ms;
+    visit_end(w);
+}
+
+static enum sweep_result step_chunk(struct shard *s, struct view *v, struct sweep_step *step,
+                                    uint64_t *spent_ns)
+{
+    struct sweep *w = &s->sweep;
+    struct chunk c = {.fn = step->fn,
+                      .ctx = step->ctx,
+                      .budget_ns = step->budget_ns - *spent_ns,
+                      .from = buf_bytes(&w->from),
+                      .hint_ms = *hint_of(s, w->slot)};
+    struct shard_task task = {.run = chunk_run, .ctx = &c, .block = step->block};
+    uint64_t saw;
+    enum shard_result result = shard_evaluate(s, v, &task, step->now_ms, step->random, &saw);
+    *spent_ns += c.cost_ns;
+    if (result == SHARD_DONE)
+        chunk_commit(s, &c, v);
+    else if (result != SHARD_MISS)
+        visit_end(w); /* the hint stays due, and the other slots are not held up */
+    buf_deinit(&c.to);
+    if (result == SHARD_MISS) {
+        if (MUTANT(MUTANT_SWEEP_COUNTS_MISSED)) w->pending.keys += v->expired;
+        /* A prefetch reads the applied state, in which the same hash fields would be next. */
+        return w->within_row && w->pending.position > s->applied ? SWEEP_WAIT : SWEEP_MISS;
+    }
+    step->advanced = true;
+    return result == SHARD_FAILED ? SWEEP_FAILED : SWEEP_MORE;
+}
+
+/* Positions the sweep in a slot that may have due rows. Returns false at the end of the pass. */
+static bool visit_begin(struct shard *s, int64_t now_ms)
+{
+    struct sweep *w = &s->sweep;
+    if (w->from.size && w->slot < s->slot_hi) return true; /* a split may have taken the slot */
+    w->slot = next_due_slot(s, w->slot, now_ms);
+    if (w->slot >= s->slot_hi) return false;
+    index_key(&w->from, w->slot, KEYS_EXPIRY, *hint_of(s, w->slot));
+    w->next_ms = UINT64_MAX;
+    return true;
+}
+
+static void pass_end(struct shard *s)
+{
+    struct sweep *w = &s->sweep;
+    w->slot = 0;
+    w->within_row = false;
+    buf_deinit(&w->from);
+    w->first_ms = UINT64_MAX;
+    for (size_t i = 0; i < slot_count(s); i++) lower(&w->first_ms, w->hint_ms[i]);
+}
+
+/* The sweep has at most half an entry pending, so that clients' writes do not queue behind it. */
+static bool must_wait(const struct shard *s)
+{
+    return s->boundary || s->sealed || s->batch.size >= s->batch_max ||
+           s->sweep.pending.bytes >= s->batch_max / 2;
+}
+
+enum sweep_result sweep_step(struct shard *s, struct view *v, struct sweep_step *step)
+{
+    enum sweep_result result = SWEEP_MORE;
+    step->advanced = false;
+    for (uint64_t spent_ns = 0; result == SWEEP_MORE && spent_ns < step->budget_ns;) {
+        if (must_wait(s)) return SWEEP_WAIT;
+        if (!visit_begin(s, step->now_ms)) {
+            pass_end(s);
+            return SWEEP_DONE;
+        }
+        result = step_chunk(s, v, step, &spent_ns);
+    }
+    return result;
+}
+
+void sweep_collect(struct shard *s, struct buf *notices, uint64_t *keys)
+{
+    struct sweep *w = &s->sweep;
+    if (s->applied < w->pending.position && !MUTANT(MUTANT_EXPIRED_EARLY)) return;
+    buf_append_bytes(notices, buf_bytes(&w->pending.notices));
+    *keys += w->pending.keys;
+    buf_deinit(&w->pending.notices);
+    w->pending.position = w->pending.bytes = w->pending.keys = 0;
+}
+
+/* ---- prefetching ---- */
+
+struct sweep_prefetch {
+    struct space_pin *pin;
+    sweep_fn *fn;
+    int64_t now_ms;
+    size_t effects_max;
+    struct buf from; /* in the first slot */
+    struct {
+        uint16_t slot;
+        uint64_t hint_ms;
+    } due[PREFETCH_SLOTS];
+    uint32_t due_count;
+
+    struct view view;
+    struct buf *values; /* lent to the view until its chunk ends */
+    size_t value_count, value_capacity;
+    uint64_t spent_ns, bytes;
+    bool failed;
+};
+
+struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms)
+{
+    struct sweep_prefetch *p = mem_zalloc(sizeof *p);
+    p->pin = space_pin_new(s->space);
+    p->fn = fn;
+    p->now_ms = now_ms;
+    p->effects_max = s->effects_max;
+    view_init(&p->view);
+    if (!visit_begin(s, now_ms)) return p;
+    p->from = buf_copy(buf_bytes(&s->sweep.from));
+    for (uint16_t slot = s->sweep.slot; slot < s->slot_hi && p->due_count < PREFETCH_SLOTS;
+         slot = next_due_slot(s, slot + 1, now_ms)) {
+        p->due[p->due_count].slot = slot;
+        p->due[p->due_count++].hint_ms = *hint_of(s, slot);
+        if (MUTANT(MUTANT_SWEEP_PREFETCHES_ONE)) break;
+    }
+    return p;
+}
+
+static enum view_result prefetch_result(struct sweep_prefetch *p, enum engine_result result)
+{
+    if (result == ENGINE_FOUND) return VIEW_FOUND;
+    if (result == ENGINE_ABSENT) return VIEW_ABSENT;
+    p->failed = true;
+    return VIEW_MISS;
+}
+
+static enum view_result prefetch_get(void *ctx, struct bytes key, struct bytes *value)
+{
+    struct sweep_prefetch *p = ctx;
+    if (p->bytes >= PREFETCH_BYTES) return VIEW_MISS;
+    if (p->value_count == p->value_capacity) {
+        p->value_capacity = 2 * p->value_capacity + CHUNK_ROWS;
+        p->values = mem_realloc(p->values, p->value_capacity * sizeof *p->values);
+    }
+    struct buf *copy = &p->values[p->value_count++];
+    *copy = (struct buf){0};
+    enum engine_result result = space_pin_fetch(p->pin, key, copy);
+    *value = buf_bytes(copy);
+    p->bytes += copy->size;
+    return prefetch_result(p, result);
+}
+
+/* Only the index is read by range. A row that is newer than the pin merely causes a lookup. */
+static enum view_result prefetch_range(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
+                                       view_each *each, void *each_ctx)
+{
+    struct sweep_prefetch *p = ctx;
+    if (reverse) return VIEW_MISS;
+    return prefetch_result(p, space_pin_fetch_range(p->pin, lo, hi, each, each_ctx));
+}
+
+/* Runs the chunk at p->from and moves p->from past it. Returns false if the prefetch must end. */
+static bool prefetch_chunk(struct sweep_prefetch *p, uint64_t hint_ms)
+{
+    struct view_source source = {prefetch_get, prefetch_range, p};
+    struct chunk c = {.fn = p->fn,
+                      .budget_ns = PREFETCH_NS - p->spent_ns,
+                      .repeat = true,
+                      .from = buf_bytes(&p->from),
+                      .hint_ms = hint_ms};
+    view_begin(&p->view, &source, p->now_ms, 0, 1, 0, SLOT_COUNT);
+    p->view.effects_max = p->effects_max;
+    chunk_run(&c, &p->view);
+    while (p->value_count) buf_deinit(&p->values[--p->value_count]);
+    buf_deinit(&p->from);
+    p->from = c.to;
+    p->spent_ns += c.cost_ns;
+    return !p->view.missed && !c.within_row && p->spent_ns < PREFETCH_NS;
+}
+
+bool sweep_prefetch_run(struct sweep_prefetch *p)
+{
+    bool more = true;
+    for (uint32_t i = 0; i < p->due_count && more; i++) {
+        if (i > 0) index_key(&p->from, p->due[i].slot, KEYS_EXPIRY, p->due[i].hint_ms);
+        while (more && p->from.size) more = prefetch_chunk(p, p->due[i].hint_ms);
+    }
+    return !p->failed;
+}
+
+void sweep_prefetch_free(struct sweep_prefetch *p)
+{
+    if (!p) return;
+    space_pin_free(p->pin);
+    view_deinit(&p->view);
+    buf_deinit(&p->from);
+    mem_free(p->values);
+    mem_free(p);
+}
