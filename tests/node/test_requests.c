@@ -835,7 +835,8 @@ TEST(beyond_the_budget_not_even_refusals_pile_up)
     for (int i = 0; i < COUNT; i++) client_say(k, "GET a");
     cluster_run(&c, 3000);
     size_t unread = (size_t)field_of(&c, 0, "refused_memory:") * reply.size;
-    assert_in_range(unread, 1, IO_OUT_HIGH / 2); /* most of it is in the network */
+    /* The simulated network holds up to 512 KiB of it, depending on the random stream. */
+    assert_in_range(unread, 1, IO_OUT_HIGH * 3 / 4);
     client_deafen(k, false);
     for (int i = 0; i < COUNT; i++) assert_true(starts(client_reply(k, &reply), "-OOM"));
     process_bytes = 0;
