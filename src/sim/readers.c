@@ -7,6 +7,7 @@ enum { PAIR_WRITER, SINGLE_WRITER, WRITERS };   /* callers; the others read */
 enum { SINGLE, PAIR_FIRST, PAIR_SECOND, KEYS }; /* in the order in which they are read */
 
 #define WRITES_DEMANDED 2
+#define LONG_PAUSE      (30 * SECOND) /* longer than the time in which the writers must succeed */
 
 struct readers {
     struct callers callers;
@@ -44,7 +45,7 @@ static void ask_mget(struct readers *r, struct caller *c)
 static void ask_with_pause(struct readers *r, struct caller *c)
 {
     static const char *const begin[] = {"BEGIN", "READ", "ONLY", "TIMEOUT", "3600000"};
-    static const uint64_t pause_ms[] = {20, 100, 100, 400, 1500, 1500, 30000};
+    static const uint64_t pause_ms[] = {20, 100, 100, 400, 1500, 1500, 3000};
     caller_begin_open(c, "to read with a pause");
     caller_put_head(c, 5);
     for (int i = 0; i < 5; i++) caller_put_word(c, begin[i]);
@@ -53,6 +54,7 @@ static void ask_with_pause(struct readers *r, struct caller *c)
     caller_put(c, "COMMIT", NULL, NULL);
     c->pause_after = c->commands - (uint32_t)callers_draw(&r->callers, 1, 2);
     c->pause_ns = pause_ms[callers_draw(&r->callers, 0, 6)] * MILLISECOND;
+    if (r->writes_owed[PAIR_WRITER] || r->writes_owed[SINGLE_WRITER]) c->pause_ns = LONG_PAUSE;
 }
 
 static bool readers_ask(void *ctx, struct caller *c)
@@ -70,20 +72,21 @@ static bool readers_ask(void *ctx, struct caller *c)
 
 /* ---- answers ---- */
 
-static uint32_t pausing_readers(const struct readers *r)
+static bool reader_pauses(const struct readers *r, uint64_t at_least_ns)
 {
-    uint32_t count = 0;
     for (uint32_t i = WRITERS; i < r->callers.count; i++)
-        count += r->callers.caller[i].asks && r->callers.caller[i].resume_at;
-    return count;
+        if (r->callers.caller[i].resume_at && r->callers.caller[i].pause_ns >= at_least_ns)
+            return true;
+    return false;
 }
 
+/* A demanded write counts only if it got past a reader that will not end by itself in time. */
 static void write_done(struct readers *r, const struct caller *c)
 {
     struct sim *s = r->callers.s;
-    r->writes_owed[c->id] -= r->writes_owed[c->id] > 0;
+    if (r->writes_owed[c->id] && reader_pauses(r, LONG_PAUSE)) r->writes_owed[c->id]--;
     SIM_COUNT(s, writes_beside_readers);
-    if (pausing_readers(r)) SIM_COUNT(s, writes_past_idle_readers);
+    if (reader_pauses(r, SECOND)) SIM_COUNT(s, writes_past_idle_readers);
 }
 
 static void read_done(struct readers *r, struct caller *c, struct bytes whole)
@@ -94,7 +97,7 @@ static void read_done(struct readers *r, struct caller *c, struct bytes whole)
     if (!bytes_equal(seen[PAIR_FIRST], seen[PAIR_SECOND]))
         sim_fail(s, SIM_ATOMICITY, "reader %u committed although it saw half of an MSET", c->id);
     SIM_COUNT(s, readers_committed);
-    if (pausing_readers(r)) SIM_COUNT(s, readers_overlapped);
+    if (reader_pauses(r, 0)) SIM_COUNT(s, readers_overlapped);
 }
 
 static void readers_ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
