@@ -228,7 +228,7 @@ enum mutant {
     MUTANT_LOCK_STALLED_CLAIMS = 269, /* a stalled request keeps others from its free keys */
     MUTANT_LOCK_HOSTAGE = 270,        /* a stalled transaction keeps its locks */
     MUTANT_TXN_LATE_RELEASE = 271,    /* a coordinator releases locks after it has sent PREPARE */
-    MUTANT_LOCK_SPLIT_FIRST = 272,    /* a split aborts transactions that are older than it */
+    MUTANT_LOCK_SPLIT_FIRST = 272,    /* a split aborts older transactions, and delays later */
     MUTANT_LOCK_POP_OVERTAKES = 273,  /* a pop that waited for a lock overtakes a woken client */
     /* idempotency tokens, and clients that disconnect */
     MUTANT_ONCE_FLUSHED = 235,     /* FLUSHDB deletes the tokens of database 0 */

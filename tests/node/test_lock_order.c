@@ -126,16 +126,19 @@ TEST(two_writers_and_two_readers_in_opposite_order_do_not_deadlock)
     cluster_deinit(&c);
 }
 
-TEST(a_writer_that_hangs_up_lets_the_readers_behind_it_go_on)
+TEST(a_writer_that_gives_up_lets_the_readers_behind_it_go_on)
 {
     struct cluster c;
     struct client *late = start(&c), *early = begin_with(&c, 1, "GET a", ONE);
-    struct client *writer = client_open(&c, cluster_leader(&c, 3));
-    client_say(writer, "MSET a 2 b 2");
+    struct client *writer = client_open(&c, 2);
+    client_says(writer, "BEGIN TIMEOUT 100", OK);
+    client_say(writer, "SET a 2");
     cluster_run(&c, 20);
     client_say(late, "MGET a c");
-    expect_nothing_for(late, 20);
-    client_close(writer);
+    expect_nothing_for(late, 60);
+    expect_reply_with(writer, "-TXNABORT ");
+    cluster_run(&c, 5);
+    assert_int_not_equal(late->got.size, 0);
     client_expect(late, "*2\r\n" ONE ONE);
     client_says(early, "COMMIT", OK);
     cluster_deinit(&c);
@@ -156,6 +159,26 @@ TEST(a_writer_aborts_an_idle_reader_which_can_neither_read_on_nor_commit)
         says_aborted(commits, "COMMIT");
         client_says(writer, "SET a 1", OK);
     }
+    cluster_deinit(&c);
+}
+
+TEST(the_sources_of_a_writing_command_count_as_read)
+{
+    static const char *const reads_of_a[][2] = {{"COPY a b REPLACE", ":1\r\n"},
+                                                {"BITOP OR b c a", ":1\r\n"},
+                                                {"BITFIELD a GET u8 0", "*1\r\n:49\r\n"}};
+    struct cluster c;
+    struct client *writer = start(&c);
+    for (size_t i = 0; i < sizeof reads_of_a / sizeof *reads_of_a; i++) {
+        struct client *reader = begin_with(&c, 1, reads_of_a[i][0], reads_of_a[i][1]);
+        says_within(writer, "SET a 1", OK, 1200);
+        says_aborted(reader, "COMMIT");
+        client_says(begin_with(&c, 1, reads_of_a[i][0], reads_of_a[i][1]), "COMMIT", OK);
+    }
+    struct client *owner = begin_with(&c, 1, "BITOP NOT a a", ":1\r\n"); /* source and target */
+    client_say(writer, "SET a 1");
+    expect_nothing_for(writer, 3000);
+    client_says(owner, "COMMIT", OK);
     cluster_deinit(&c);
 }
 

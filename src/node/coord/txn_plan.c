@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "node/coord/txn.h"
 #include "redis/multi.h"
+#include "redis/needs.h"
 #include "redis/once.h"
 
 #include <stdlib.h>
@@ -169,11 +170,26 @@ uint32_t transaction_plan_group(struct transaction *t, uint32_t group)
     return i;
 }
 
+struct command_planning {
+    struct transaction *t;
+    struct key_needs needs;
+    uint32_t keys; /* so far */
+};
+
+/* A key that the command only reads, such as the source of COPY, gets a shared lock. The right to
+ * read a key would otherwise be enough to keep writers from it until the transaction ends. */
+static void join_command_key(void *ctx, struct bytes key)
+{
+    struct command_planning *p = ctx;
+    uint8_t need = p->keys++ ? p->needs.others : p->needs.first;
+    join_key(&(struct planning){p->t, need & NEED_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED}, key);
+}
+
 void transaction_plan_more(struct transaction *t)
 {
     const struct request *r = t->r;
-    struct planning p = {t, txn_mode(r->command)};
-    (void)command_keys(r->command, &r->args, join_key, &p);
+    struct command_planning p = {t, needs_of_keys(r->command, &r->args)};
+    (void)command_keys(r->command, &r->args, join_command_key, &p);
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].part == UINT32_MAX)
             t->item[i].part =

@@ -189,6 +189,7 @@ bool txn_quiet_in_turn(struct group *g)
 
 void txn_quiet_end(struct group *g)
 {
+    if (MUTANT(MUTANT_LOCK_SPLIT_FIRST)) return;
     g->reshape.age = 0;
     g->quiet_until = 0;
     group_signal(g, CAUSE_LOCK);
