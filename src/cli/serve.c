@@ -1,4 +1,5 @@
 /* Runs a node in the real world: host, engine, node, signals. */
+#include "base/crash.h"
 #include "cli/aside.h"
 #include "cli/cgroup.h"
 #include "cli/guard.h"
@@ -327,6 +328,7 @@ int server_run(const struct server_options *options)
 
     log_level_least = options->log_level;
     log_format = options->log_format;
+    crash_install();
     sigaction(SIGTERM, &act, NULL);
     sigaction(SIGINT, &act, NULL);
     sigaction(SIGHUP, &act, NULL);

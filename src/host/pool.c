@@ -1,5 +1,6 @@
 #include "host/pool.h"
 #include "base/assert.h"
+#include "base/crash.h"
 #include "base/mem.h"
 
 #include <pthread.h>
@@ -39,6 +40,7 @@ struct pool *pool_new(unsigned threads, bool idle, void (*wake)(void *ctx), void
 static void *pool_thread(void *arg)
 {
     struct pool *p = arg;
+    void *signal_stack = crash_thread_begin();
     /* Of this thread alone: Linux has it so. Without it things go on all the same. */
     if (p->idle) (void)sched_setscheduler(gettid(), SCHED_IDLE, &(struct sched_param){0});
     pthread_mutex_lock(&p->mutex);
@@ -58,14 +60,16 @@ static void *pool_thread(void *arg)
         if (first) p->wake(p->ctx);
     }
     pthread_mutex_unlock(&p->mutex);
+    crash_thread_end(signal_stack);
     return NULL;
 }
 
-/* Signals are for the thread that runs the host: pool threads block them all. */
+/* Signals are for the thread that runs the host: pool threads block all but their own faults. */
 static void pool_add_thread(struct pool *p)
 {
     sigset_t all, old;
     sigfillset(&all);
+    crash_signals_remove(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
     if (pthread_create(&p->thread[p->started], NULL, pool_thread, p) == 0) p->started++;
     pthread_sigmask(SIG_SETMASK, &old, NULL);

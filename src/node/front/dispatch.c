@@ -2,6 +2,7 @@
  * by the node itself (local.c), or sent to its groups (send.c). */
 #include "node/front/local.h"
 #include "base/assert.h"
+#include "base/crash.h"
 #include "redis/await.h"
 
 #define UNREAD_MAX (8u << 10) /* bytes of replies for one client, beyond the memory budget */
@@ -158,14 +159,13 @@ static bool reject_http(struct client *c, const struct cmd_args *a, struct reply
     return true;
 }
 
-bool dispatch_command(struct client *c)
+static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
     struct reply out = {&c->held, c->version};
     size_t before = c->held.size;
     uint32_t answers = c->answer_count;
-    const struct command *cmd = find_command(c->last_command, &a),
-                         *inner = gate_inner(cmd, &a, &rest);
+    const struct command *inner = gate_inner(cmd, &a, &rest);
     bool exec = inner && inner->kind == CMD_IS_EXEC;
     enum script_resolved how = SCRIPT_ANSWERED;
 
@@ -193,6 +193,17 @@ bool dispatch_command(struct client *c)
         c->tracker->caching = false;
     if (c->answer_count == answers) client_answer(c, HOLD_NONE, before);
     return true;
+}
+
+bool dispatch_command(struct client *c)
+{
+    const struct command *cmd =
+        find_command(c->last_command, &(struct cmd_args){c->args.v, c->args.count});
+    struct crash_note note = {cmd ? cmd->name : NULL, cmd ? cmd->parent : NULL};
+    crash_note_push(&note);
+    bool taken = dispatch(c, cmd);
+    crash_note_pop(&note);
+    return taken;
 }
 
 /* ---- commands with a life of their own ---- */
