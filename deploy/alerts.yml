@@ -43,6 +43,11 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} refuses commands for want of memory."}
+      - alert: SynodInternalError
+        expr: synod_internal_errors_total > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "A command failed an assertion on {{ $labels.instance }}. Report the backtrace from its log, then restart the node to free leaked memory."}
       - alert: SynodClockWrong
         expr: abs(synod_clock_wrong_seconds) > 2
         for: 10m

@@ -1,8 +1,11 @@
 /* Assertions, memory, traces: the parts of base that touch the C library. */
 #include "base/assert.h"
+#include "base/assert_scope.h"
 #include "base/mem.h"
 #include "base/trace.h"
 
+#include <execinfo.h>
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -36,8 +39,45 @@ static void trace_print(const struct trace *t)
     for (uint64_t i = first; i < t->count; i++) fprintf(stderr, "  %s\n", t->line[i % TRACE_LINES]);
 }
 
+struct assert_scope {
+    sigjmp_buf exit;
+    struct assert_failure *failure;
+};
+
+_Thread_local struct assert_scope *assert_scope_current;
+
+bool assert_try(void (*fn)(void *ctx), void *ctx, struct assert_failure *failure)
+{
+    struct assert_scope scope, *outer = assert_scope_current;
+    scope.failure = failure;
+    if (sigsetjmp(scope.exit, 0)) {
+        assert_scope_current = outer;
+        return false;
+    }
+    assert_scope_current = &scope;
+    fn(ctx);
+    assert_scope_current = outer;
+    return true;
+}
+
+bool assert_try_callback(struct assert_scope *scope, void (*fn)(void *ctx), void *ctx)
+{
+    return assert_try(fn, ctx, scope->failure);
+}
+
+_Noreturn void assert_unwind(struct assert_scope *scope)
+{
+    siglongjmp(scope->exit, 1);
+}
+
 _Noreturn void assert_fail(const char *expression, const char *file, int line)
 {
+    struct assert_scope *scope = assert_suspend();
+    if (scope) {
+        *scope->failure = (struct assert_failure){expression, file, line};
+        scope->failure->frame_count = backtrace(scope->failure->frames, ASSERT_FRAMES_MAX);
+        assert_unwind(scope);
+    }
     fprintf(stderr,
             "synod: assertion failed: %s at %s:%d (this is a bug in synod; please report it with "
             "these lines)\n",

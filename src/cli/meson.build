@@ -4,7 +4,7 @@ cli_sources = files('options.c', 'client.c', 'process.c', 'cluster.c', 'cluster_
   'packages.c', 'loader.c', 'histogram.c', 'bench_wire.c', 'bench_keys.c', 'overview.c', 'ask.c', 'bar.c', 'writer.c',
   'picture.c', 'trace_picture.c', 'link.c', 'example.c', 'job_view.c', 'job_bars.c', 'job_words.c', 'job_result.c', 'job_print.c',
   'cgroup.c', 'logger.c')
-cli_main = files('main.c', 'cluster_cmd.c', 'server_cmd.c', 'serve.c', 'guard.c', 'aside.c', 'demo.c', 'demo_kill.c', 'demo_ring.c', 'demo_bank.c', 'demo_check.c', 'demo_jobs.c', 'demo_script.c', 'demo_types.c', 'demo_queue.c', 'demo_dask.c', 'bench.c',
+cli_main = files('main.c', 'cluster_cmd.c', 'server_cmd.c', 'serve.c', 'bugs.c', 'guard.c', 'aside.c', 'demo.c', 'demo_kill.c', 'demo_ring.c', 'demo_bank.c', 'demo_check.c', 'demo_jobs.c', 'demo_script.c', 'demo_types.c', 'demo_queue.c', 'demo_dask.c', 'bench.c',
   'node_cmd.c', 'group_cmd.c', 'recover_cmd.c', 'job_cmd.c', 'job_run.c', 'dump_reader.c', 'importer.c', 'import_cmd.c', 'dump_file.c', 'exporter.c', 'export_cmd.c')
 cli_args = ['-DSYNOD_DATADIR="@0@"'.format(get_option('prefix') / get_option('datadir') / 'synod')]
 foreach command : ['explain', 'log', 'sim']

@@ -1,6 +1,7 @@
 /* Runs a node in the real world: host, engine, node, signals. */
 #include "base/crash.h"
 #include "cli/aside.h"
+#include "cli/bugs.h"
 #include "cli/cgroup.h"
 #include "cli/guard.h"
 #include "host/host.h"
@@ -44,6 +45,7 @@ struct server {
     struct io_client inner; /* the node's turn, which ours wraps */
     struct guard guard;
     char found[SERVER_FOUND_MAX * OPTION_ADDRESS_MAX]; /* the node reads this while it runs */
+    struct bugs bugs;
     char log[4096]; /* the file that standard output was at the start; empty: none */
 };
 
@@ -245,6 +247,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                                  [SERVER_IO_EPOLL] = HOST_EPOLL};
     char path[4096];
 
+    if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
     s->host = host_new(&(struct host_options){.data_dir = o->data_dir,
                                               .backend = backends[o->io],
                                               /* a flush, the expiry prefetch, and clients' reads */
@@ -291,6 +294,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .clients_max = limit < CLIENTS_MAX ? limit : CLIENTS_MAX,
                                  .clients_limit = limit,
                                  .engine = s->engine,
+                                 .containment = &s->bugs.containment,
                                  .job_slots = job_slots(),
                                  .job_dir = o->data_dir,
                                  .job_program = "/proc/self/exe",

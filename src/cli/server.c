@@ -204,6 +204,8 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
          .value = "text|json", .help = "json writes one object per line (text)"},
         {"fault", OPTION_TEXT, &o->fault, .value = "SPEC",
          .help = "for tests: plant a fault in this node's disk"},
+        {"command-fault", OPTION_TEXT, &o->command_fault, .value = "SPEC",
+         .help = "for tests: plant a bug in a command"},
         {"config", OPTION_CONFIG, .value = "FILE", .help = "lines 'name value', by these names"},
     };
     buf_append(all, table, sizeof table);

@@ -47,7 +47,8 @@ struct server_options {
     enum server_read_mode read_mode;
     enum log_level log_level; /* less severe lines are not written */
     enum log_format log_format;
-    const char *fault; /* for tests: a fault of the host (host/host.h); NULL: none */
+    const char *command_fault; /* for tests (cli/bugs.h); NULL: none */
+    const char *fault;         /* for tests: a fault of the host (host/host.h); NULL: none */
     const char *password, *secret_file, *other_secret_file, *users_file, *audit_file,
         *user;                          /* NULL: none */
     char bind_http[OPTION_ADDRESS_MAX]; /* empty: none was asked for */

@@ -45,6 +45,8 @@ struct node_settings {
     bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
 };
 
+struct containment; /* redis/contain.h */
+
 struct node_config {
     const char *listen;                  /* where clients connect, "host:port" */
     const char *peer;                    /* where nodes connect */
@@ -107,8 +109,9 @@ struct node_config {
         uint64_t counters;   /* counters that only rise start here instead of at 0 */
         uint16_t replica_id; /* a founding group's next replica id; 0: the first free one */
     } age;
-    struct trace *trace;      /* where its last events go; NULL: a place of its own */
-    const char *backend_name; /* for INFO: "io_uring", "epoll", "sim" */
+    struct trace *trace;             /* where its last events go; NULL: a place of its own */
+    struct containment *containment; /* borrowed until node_free; NULL: all assertions are fatal */
+    const char *backend_name;        /* for INFO: "io_uring", "epoll", "sim" */
 
     log_line_fn *log_line; /* one line for the operator; may be NULL */
     /* The node cannot go on (a log write failed, its disk was replaced, ...): must end this node

@@ -266,6 +266,7 @@ static void tell(const struct command *c, struct view *v, const struct cmd_args 
 void events_run(const struct command *c, struct view *v, const struct cmd_args *a,
                 struct reply *out)
 {
+    if (!v->events) return c->fn(v, a, out);
     size_t before = out->out->size;
     buf_clear(&v->facts);
     c->fn(v, a, out);

@@ -5,6 +5,7 @@
 #ifndef SYNOD_REDIS_EVENTS_H
 #define SYNOD_REDIS_EVENTS_H
 
+#include "redis/contain.h"
 #include "redis/notice.h"
 
 enum event_fact {
@@ -42,7 +43,7 @@ static inline void command_run(const struct command *c, struct view *v, const st
 {
     struct reply limited = {out->out, out->version, v};
     size_t memory = v->memory;
-    v->events ? events_run(c, v, a, &limited) : c->fn(v, a, &limited);
+    contain_run(events_run, c, v, a, &limited);
     v->memory = memory; /* a command frees its working memory before it returns */
 }
 

@@ -26,7 +26,7 @@ void walk_run(const struct command *c, struct view *v, const struct cmd_args *a,
 static inline void command_run_inner(const struct command *c, struct view *v,
                                      const struct cmd_args *a, struct reply *out)
 {
-    c->spread ? walk_run(c, v, a, out) : command_run(c, v, a, out);
+    c->spread ? contain_run(walk_run, c, v, a, out) : command_run(c, v, a, out);
 }
 
 static inline bool walk_is_page(struct bytes key)

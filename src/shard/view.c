@@ -1,5 +1,6 @@
 #include "shard/view.h"
 #include "base/assert.h"
+#include "base/assert_scope.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -72,6 +73,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->taken = NULL;
     v->watches_hold = false;
     v->touch = NULL;
+    v->containment = NULL;
     v->audience = NULL;
     v->events = 0;
     v->scripted = v->coordinates = v->interactive = v->locking = v->tells_reads = false;
@@ -205,7 +207,10 @@ static struct bytes write_value(const struct view *v, const struct view_write *w
 bool view_touch(struct view *v, struct bytes key, bool writes)
 {
     if (v->missed && !v->untouched) return false;
-    if (!v->touch || v->touch(v->touch_ctx, v, key, writes)) return !v->missed;
+    struct assert_scope *scope = assert_suspend();
+    bool allowed = !v->touch || v->touch(v->touch_ctx, v, key, writes);
+    assert_resume(scope);
+    if (allowed) return !v->missed;
     v->missed = true;
     v->untouched = !v->refused;
     return false;
@@ -486,7 +491,9 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
         return VIEW_FOUND;
     }
     if (v->wiped) return VIEW_ABSENT;
+    struct assert_scope *scope = assert_suspend();
     enum view_result r = v->source.get(v->source.ctx, key, value);
+    assert_resume(scope);
     if (r == VIEW_MISS) return view_miss(v, key, (struct bytes){0}, false);
     /* Without this, a walk over long elements would stay on the event loop and hold them all. */
     if (r == VIEW_FOUND && value->size > ROW_BYTES && !view_work(v, value->size / BYTES_OF_NS)) {
@@ -555,6 +562,41 @@ static bool merge_source(void *ctx, struct bytes key, struct bytes value)
     return !m->stopped;
 }
 
+/* The source calls the command back for each row. A failed assertion must not jump over the source,
+ * which holds iterators, so it stops the walk and continues unwinding afterwards. */
+struct contained_walk {
+    struct assert_scope *scope;
+    struct merge *merge;
+    struct bytes key, value;
+    bool more, failed;
+};
+
+static void contained_row_run(void *ctx)
+{
+    struct contained_walk *w = ctx;
+    w->more = merge_source(w->merge, w->key, w->value);
+}
+
+static bool contained_row(void *ctx, struct bytes key, struct bytes value)
+{
+    struct contained_walk *w = ctx;
+    w->key = key;
+    w->value = value;
+    w->failed = w->failed || !assert_try_callback(w->scope, contained_row_run, w);
+    return !w->failed && w->more;
+}
+
+static enum view_result source_walk(struct merge *m)
+{
+    const struct view_source *s = &m->v->source;
+    struct contained_walk w = {assert_suspend(), m};
+    if (!w.scope) return s->range(s->ctx, m->lo, m->hi, m->reverse, merge_source, m);
+    enum view_result result = s->range(s->ctx, m->lo, m->hi, m->reverse, contained_row, &w);
+    if (w.failed) assert_unwind(w.scope);
+    assert_resume(w.scope);
+    return result;
+}
+
 static int64_t order_first(const struct view *v, struct bytes lo, struct bytes hi, bool reverse)
 {
     struct bytes bound = reverse ? hi : lo;
@@ -575,10 +617,7 @@ enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bo
     if (v->missed || !may_read_range(v, lo, hi)) return VIEW_MISS;
     if (v->write_count) order_make(v);
     struct merge m = {v, lo, hi, reverse, false, order_first(v, lo, hi, reverse), each, ctx};
-    if (!v->wiped) {
-        enum view_result r = v->source.range(v->source.ctx, lo, hi, reverse, merge_source, &m);
-        if (r == VIEW_MISS) return view_miss(v, lo, hi, reverse);
-    }
+    if (!v->wiped && source_walk(&m) == VIEW_MISS) return view_miss(v, lo, hi, reverse);
     const struct view_write *w;
     while (!m.stopped && (w = merge_peek(&m))) (void)merge_own(&m, w);
     if (v->refused) return VIEW_MISS;

@@ -20,7 +20,10 @@
  * allocates that memory (view_allocates). Beyond memory_max the view refuses.
  *
  * A script's commands may have keys that nobody named before it ran. Each is announced by
- * view_touch, so that the runner can look whether it is locked, or lock it. */
+ * view_touch, so that the runner can look whether it is locked, or lock it.
+ *
+ * The source and `touch` have lasting state, so assertions in them are fatal even if the command's
+ * own are contained (base/assert_scope.h). */
 #ifndef SYNOD_SHARD_VIEW_H
 #define SYNOD_SHARD_VIEW_H
 
@@ -46,6 +49,7 @@ enum view_refusal {
     VIEW_NO_OBJIDS,  /* the group has used all object ids */
     VIEW_WAITS,  /* there is nothing for it yet: once one of its keys is written (redis/await.h) */
     VIEW_MEMORY, /* the command needs more working memory than memory_max */
+    VIEW_INTERNAL_ERROR, /* a command failed an assertion; discard the view (redis/contain.h) */
 };
 
 struct view;
@@ -53,6 +57,7 @@ struct effect;        /* shard/effects.h */
 struct script_runner; /* redis/script.h */
 struct content_ahead; /* redis/content.h */
 struct made_ahead;    /* redis/made.h */
+struct containment;   /* redis/contain.h */
 
 typedef bool view_each(void *ctx, struct bytes key, struct bytes value);
 
@@ -116,6 +121,7 @@ struct view {
     struct view_meters meters;      /* zero after view_begin */
     view_toucher *touch;            /* the runner's; NULL after view_begin: any key will do */
     void *touch_ctx;
+    struct containment *containment; /* NULL after view_begin: all assertions are fatal */
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
     struct buf notices;              /* what is published once this is done (redis/notice.h) */
     const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */

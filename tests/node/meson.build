@@ -71,6 +71,9 @@ endforeach
 test('node_pops', executable('pop_explorer', 'pop_explorer.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'explorer', timeout: 600, priority: 1)
 
+test('node_contain', executable('test_contain', 'test_contain.c', 'cluster.c', planted, include_directories: test_inc,
+  dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
+
 test('node_track', executable('test_track', 'test_track.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 

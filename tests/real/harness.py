@@ -20,6 +20,8 @@ import threading
 import time
 import traceback
 
+os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # a server under test does not contain failed assertions
+
 SKIPPED = 77
 BACKENDS = ("uring", "epoll")
 PR_SET_PDEATHSIG = 1

@@ -31,6 +31,7 @@ if is_variable('synod')
     'guard': [],
     'history': is_variable('synod_check') ? ['--check', synod_check] : [],
     'bad_days': ['--clock', clock],
+    'crashes': [],
     'cuts': [],
     'clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'dumps': [],

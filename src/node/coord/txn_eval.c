@@ -355,6 +355,7 @@ static void ran(struct transaction *t, struct view *v)
     if (t->trace) txn_trace_evaluated(t, v->missed ? "rows are missing" : "all commands are done");
     if (v->refused) {
         reply_refused(t, v);
+        if (v->refused == VIEW_INTERNAL_ERROR) return transaction_refuse(t); /* ends a BEGIN too */
         take_back(t, false);
         return t->view ? transaction_answer(t) : transaction_refuse(t);
     }

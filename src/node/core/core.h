@@ -250,6 +250,7 @@ static inline void node_equip(const struct node *n, uint32_t ticket, struct view
 {
     v->user = users_holder(n->access.users, ticket);
     v->level = node_level(n);
+    v->containment = n->config.containment;
     v->run_id_start = n->config.age.counters;
     v->databases = node_databases(n);
     v->audience = n->audience;

@@ -22,6 +22,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "redis/await.h"
+#include "redis/events.h"
 
 #define AGAIN_AFTER (20 * MS)  /* where a group could not be asked */
 #define SCAN_FOR    (200 * MS) /* groups that do not answer by then have nothing */
@@ -527,7 +528,8 @@ static bool says_nil(struct node *n, const struct command *cmd, const struct cmd
     static const struct view_source nothing = {.get = no_key, .range = no_range};
     struct reply reply = {out, version};
     view_begin(&n->view, &nothing, 0, 0, 1, 0, SLOT_COUNT);
-    cmd->fn(&n->view, a, &reply);
+    n->view.containment = n->config.containment;
+    command_run(cmd, &n->view, a, &reply);
     if (cmd->awaits == 'g' && await_news(a) &&
         outcome_of(buf_bytes(out)).status == OUTCOME_NOGROUP) {
         buf_clear(out);

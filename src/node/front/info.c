@@ -1,6 +1,7 @@
 /* INFO: the sections and fields that Redis's tools read, with true values or none. */
 #include "node/front/front.h"
 #include "base/mem.h"
+#include "redis/contain.h"
 #include "shard/keys.h"
 
 #include <stdio.h>
@@ -178,6 +179,9 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->txn_aborted);
     buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
                (unsigned long long)s->txn_stalled, (unsigned long long)s->txn_readers_aborted);
+    const struct containment *containment = n->config.containment;
+    buf_printf(out, "internal_errors:%llu\r\n",
+               containment ? (unsigned long long)containment->failures : 0);
     buf_printf(out, "lock_conflicts:%llu\r\n", (unsigned long long)s->lock_conflicts);
 }
 

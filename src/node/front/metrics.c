@@ -39,6 +39,7 @@ static const struct metric {
     {"total_error_replies", "synod_error_replies_total"},
     {"commands_forwarded", "synod_commands_forwarded_total"},
     {"leaderships_begun", "synod_leaderships_begun_total"},
+    {"internal_errors", "synod_internal_errors_total"},
     {"replies_unknown", "synod_replies_unknown_total"},
     {"refused_memory", "synod_refused_memory_total"},
     {"acl_access_denied_auth", "redis_acl_access_denied_auth_total"},

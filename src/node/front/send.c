@@ -4,6 +4,7 @@
 #include "node/front/front.h"
 #include "base/assert.h"
 #include "redis/await.h"
+#include "redis/events.h"
 
 static struct request *make_request(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, const struct group *g, int32_t slot)
@@ -76,9 +77,11 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     r->group = UINT32_MAX;
     view_begin(v, &(struct view_source){0}, 0, 0, 0, 0, 0);
     v->audience = c->node->audience;
-    cmd->fn(v, a, &(struct reply){&r->reply, r->version});
+    v->containment = c->node->config.containment;
+    struct reply out = {&r->reply, r->version};
+    command_run(cmd, v, a, &out);
     slice_spend(c->node, v->work, 0);
-    request_notices(r, buf_bytes(&v->notices));
+    v->refused ? seat_reply_refused(&out, v, 0) : request_notices(r, buf_bytes(&v->notices));
     request_done(r);
 }
 

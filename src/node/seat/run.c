@@ -137,7 +137,9 @@ static void run_command(void *ctx, struct view *v)
 
 void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_max)
 {
-    if (v->refused == VIEW_ANSWER_TOO_LARGE)
+    if (v->refused == VIEW_INTERNAL_ERROR)
+        reply_error(out, ERR_INTERNAL);
+    else if (v->refused == VIEW_ANSWER_TOO_LARGE)
         reply_errorf(out,
                      "ERR the answer is larger than the %u KiB that are kept for a token; nothing "
                      "was changed",

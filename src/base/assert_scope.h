@@ -1,0 +1,45 @@
+/* Scopes in which a failed ASSERT returns to the caller instead of ending the process.
+ *
+ * A scope is only for code whose whole state its caller can discard (redis/contain.h). The failure
+ * unwinds by longjmp, so memory that the abandoned functions owned is leaked. Calls from a scope
+ * into code with lasting state must be enclosed in assert_suspend and assert_resume, which keeps
+ * assertions there fatal. Threading: a scope belongs to the thread that entered it. */
+#ifndef SYNOD_BASE_ASSERT_SCOPE_H
+#define SYNOD_BASE_ASSERT_SCOPE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#define ASSERT_FRAMES_MAX 24
+
+struct assert_failure {
+    const char *expression, *file; /* constant texts */
+    int line, frame_count;
+    void *frames[ASSERT_FRAMES_MAX]; /* from backtrace(3) */
+};
+
+struct assert_scope;
+extern _Thread_local struct assert_scope *assert_scope_current; /* NULL: assertions are fatal */
+
+/* Calls fn(ctx) in a new scope. Returns false, with *failure filled, if an assertion failed. */
+bool assert_try(void (*fn)(void *ctx), void *ctx, struct assert_failure *failure);
+
+/* Makes assertions fatal until assert_resume gets the result, which is NULL outside of a scope. */
+static inline struct assert_scope *assert_suspend(void)
+{
+    struct assert_scope *scope = assert_scope_current;
+    assert_scope_current = NULL;
+    return scope;
+}
+
+static inline void assert_resume(struct assert_scope *scope)
+{
+    assert_scope_current = scope;
+}
+
+/* Calls back into the code of a suspended scope. If an assertion fails there, returns false, so
+ * that the functions in between can return normally. The caller must then call assert_unwind. */
+bool assert_try_callback(struct assert_scope *scope, void (*fn)(void *ctx), void *ctx);
+_Noreturn void assert_unwind(struct assert_scope *scope);
+
+#endif

@@ -1,0 +1,65 @@
+#!/usr/bin/env python3
+"""Bugs that --command-fault plants in commands: contained assertions and crash reports.  crashes.py SYNOD"""
+import re
+import resource
+import sys
+
+sys.dont_write_bytecode = True  # the source tree stays as it is
+from harness import Err, expect, main, scenario
+
+SECRET = "private-key-or-value"
+CONTAINED = ["env", "-u", "SYNOD_FATAL_ASSERTIONS"]
+LONG_TEXT = "x" * 3000  # LCS of two such strings runs on another thread
+
+resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+
+def cluster_with(env, fault, nodes=1, prefix=()):
+    c = env.cluster(nodes=nodes, groups=1)
+    for n in c.nodes:
+        n.prefix, n.extra = list(prefix), ["--command-fault", fault]
+    return c.up()
+
+
+def counter(node, name):
+    return int(re.search(rb"\n%s:(\d+)" % name.encode(), node.do("INFO", "everything"))[1])
+
+
+def try_command(node, *command):
+    """Returns the reply, or None if the connection ends first."""
+    try:
+        return node.do(*command)
+    except ConnectionError:
+        return None
+
+
+@scenario(backends=("epoll",))
+def a_failed_assertion_in_a_command_fails_only_its_request(env):
+    n = cluster_with(env, "assert:lcs", prefix=CONTAINED).any()
+    expect(n.do("MSET", SECRET, SECRET, "long", LONG_TEXT) == b"OK")
+    script = "redis.call('set', 'written', 1) pcall(redis.call, 'lcs', KEYS[1], KEYS[1]) return 1"
+    for command in (("LCS", SECRET, SECRET), ("LCS", "long", "long"), ("EVAL", script, 1, SECRET)):
+        reply = n.do(*command)
+        expect(isinstance(reply, Err) and reply.startswith("ERR internal error"), command[0], reply)
+    expect(n.do("EXISTS", "written") == 0 and counter(n, "internal_errors") == 3)
+    log = n.said()
+    expect(re.search(r"ERROR .*command 'lcs' failed the assertion", log) and re.search(r"#\d+ contain_run ", log), log)
+    expect(SECRET not in log, log)
+
+
+@scenario(backends=("epoll",))
+def a_crash_leaves_a_report_without_user_data(env):
+    for fault, signal_name, key, thread in (("assert", "SIGABRT", SECRET, "the event loop"), ("segfault", "SIG(SEGV|ILL|TRAP)", SECRET, "the event loop"),
+                                            ("overflow", "SIGSEGV", SECRET, "the event loop"), ("overflow", "SIGSEGV", "long", "a background thread")):
+        n = cluster_with(env, fault + ":lcs").any()
+        expect(n.do("MSET", SECRET, SECRET, "long", LONG_TEXT) == b"OK")
+        version = re.search(r"synod (\S+): ", n.said())[1]
+        try_command(n, "LCS", key, key)
+        expect(n.ended() < 0, "the node did not die of a signal")
+        log = n.said()
+        expect(re.search(rf"version: {version}\nsignal: {signal_name}, in {thread}\ncommand: lcs\n", log), log)
+        expect(re.search(rf"#\d+ fault_{fault}\b", log) and "end of the crash report" in log and SECRET not in log, log)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
