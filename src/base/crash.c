@@ -126,6 +126,8 @@ static void on_fatal_signal(int number)
         for (;;) pause(); /* the thread that crashed first ends the process, or its alarm does */
     alarm(REPORT_TIMEOUT_S);
     report(number);
+    for (const struct crash_note *note = crash_note_current; note; note = note->outer)
+        if (note->on_crash) note->on_crash(note->ctx);
     signal(number, SIG_DFL);
     raise(number); /* delivered on return, so a core dump shows the original frame */
 }

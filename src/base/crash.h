@@ -22,6 +22,9 @@ void crash_signals_remove(sigset_t *mask);
 /* Names the command that a thread is running. Notes live on the stack and nest. */
 struct crash_note {
     const char *command, *container; /* constant texts; either may be NULL */
+    /* May be NULL. Called from the signal handler after the report, if this thread crashes. */
+    void (*on_crash)(void *ctx);
+    void *ctx;
     struct crash_note *outer;
 };
 

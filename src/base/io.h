@@ -128,6 +128,7 @@ struct io_ops {
     void (*conn_close)(struct io *, struct io_conn *, bool flush);
     void (*conn_pause)(struct io *, struct io_conn *, bool paused);
     bool (*conn_has_ended)(struct io *, struct io_conn *);
+    void (*conn_send_last)(struct io *, struct io_conn *, struct bytes); /* may be NULL */
     void (*conn_dirty)(struct io *,
                        struct io_conn *); /* its out-buffer has got something to send this turn */
 
@@ -254,6 +255,13 @@ static inline void io_conn_pause(struct io_conn *c, bool paused)
 static inline bool io_conn_has_ended(struct io_conn *c)
 {
     return c->ended || c->io->ops->conn_has_ended(c->io, c);
+}
+/* Only for a process that is crashing: tries to send a short message at once, ahead of the
+ * out-buffer, which is never sent. Does nothing if that could split an earlier message. Blocks for
+ * some milliseconds. */
+static inline void io_conn_send_last(struct io_conn *c, struct bytes message)
+{
+    if (c->io->ops->conn_send_last) c->io->ops->conn_send_last(c->io, c, message);
 }
 static inline void io_conn_set_user(struct io_conn *c, void *user)
 {

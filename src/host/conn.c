@@ -363,6 +363,23 @@ void conn_sent(struct conn *c, size_t size)
     if ((backlog || c->state == CONN_FLUSHING) && !c->send_busy) conn_dirty(&h->io, &c->io);
 }
 
+/* The pause lets the other side read the message before it sees this process's connections end. */
+#define SEND_LAST_PAUSE_MS 100
+
+void conn_send_last(struct io *io, struct io_conn *ic, struct bytes message)
+{
+    struct conn *c = conn_of(ic);
+    (void)io;
+    if (c->state != CONN_OPEN || c->lent || c->io.sending) return;
+    if (c->secure) { /* allocates: on a damaged heap the process dies without sending */
+        c->io.out = buf_copy(message);
+        secure_seal(c);
+        message = buf_bytes(&c->sending);
+    }
+    if (send(c->fd, message.data, message.size, MSG_NOSIGNAL | MSG_DONTWAIT) > 0)
+        (void)poll(NULL, 0, SEND_LAST_PAUSE_MS);
+}
+
 /* ---- connecting and accepting ---- */
 
 static void conn_opened(struct host *h, struct conn *c, enum tls_role role)

@@ -5,7 +5,7 @@ node_rooms = {
   'seat': ['agree', 'cut_leader', 'era', 'expire', 'group', 'keep', 'keys', 'life', 'lock_order', 'members', 'pin', 'rebuild',
     'run', 'sample', 'trace', 'txn_leader', 'txn_replica'],
   'hall': ['check', 'flush', 'hall', 'scrub', 'shadow'],
-  'call': ['ahead', 'away', 'call', 'line', 'park', 'request', 'room', 'route', 'spread', 'wait'],
+  'call': ['ahead', 'away', 'call', 'last_reply', 'line', 'park', 'request', 'room', 'route', 'spread', 'wait'],
   'coord': ['cut', 'lease', 'read_ahead', 'session', 'stream', 'txn', 'txn_away', 'txn_copy', 'txn_eval', 'txn_forget', 'txn_list', 'txn_plan', 'txn_recover',
     'txn_stall', 'txn_status', 'txn_trace'],
   'fleet': ['availability', 'door', 'driver', 'found', 'health', 'join', 'map_log', 'merge', 'past', 'peers', 'reconcile', 'recover', 'replica', 'ring', 'transfer'],

@@ -5,8 +5,10 @@ import resource
 import sys
 
 sys.dont_write_bytecode = True  # the source tree stays as it is
-from harness import Err, expect, main, scenario
+from harness import SCENARIOS, Err, expect, main, scenario, until
+from tls import Authority, secured
 
+SCENARIOS.clear()  # importing tls has registered its scenarios
 SECRET = "private-key-or-value"
 CONTAINED = ["env", "-u", "SYNOD_FATAL_ASSERTIONS"]
 LONG_TEXT = "x" * 3000  # LCS of two such strings runs on another thread
@@ -54,11 +56,36 @@ def a_crash_leaves_a_report_without_user_data(env):
         n = cluster_with(env, fault + ":lcs").any()
         expect(n.do("MSET", SECRET, SECRET, "long", LONG_TEXT) == b"OK")
         version = re.search(r"synod (\S+): ", n.said())[1]
-        try_command(n, "LCS", key, key)
+        reply = try_command(n, "LCS", key, key)
+        expect(thread != "the event loop" or "the node crashed" in str(reply), reply)
         expect(n.ended() < 0, "the node did not die of a signal")
         log = n.said()
         expect(re.search(rf"version: {version}\nsignal: {signal_name}, in {thread}\ncommand: lcs\n", log), log)
         expect(re.search(rf"#\d+ fault_{fault}\b", log) and "end of the crash report" in log and SECRET not in log, log)
+
+
+def expect_one_crash(c):
+    """The read in front of the crashing one is resent if its reply was lost."""
+    expect(c.ask("SET", "a", 1) == b"OK")
+    leader = c.nodes[0]  # once the map names it, the leadership stays there
+    expect(not isinstance(c.ask("SYNOD", "GROUP", "TRANSFER", 0, leader.id), Err))
+    until(20, "node 1 leads", lambda: c.leaders() == [[leader.id]] * 3)
+    with c.others(leader)[0].conn() as k:
+        expect(k.do("GET", "a") == b"1")
+        replies = k.pipeline([("GET", "a"), ("STRLEN", "a")])
+        expect(replies[0] == b"1" and "the node crashed" in replies[1], replies)
+        expect(k.do("INCR", "a") == 2)
+    expect(sum(n.alive() for n in c.nodes) == 2)
+
+
+@scenario()
+def a_read_that_crashes_its_leader_is_not_sent_to_the_next_one(env):
+    expect_one_crash(cluster_with(env, "segfault:strlen", nodes=3))
+
+
+@scenario(backends=("epoll",))
+def the_same_holds_with_tls_between_the_nodes(env):
+    expect_one_crash(secured(env, Authority(env), "--command-fault", "segfault:strlen", groups=1))
 
 
 if __name__ == "__main__":

@@ -9,7 +9,9 @@
  * all that is under way to its group came back. */
 #include "node/call/request.h"
 #include "base/assert.h"
+#include "base/crash.h"
 #include "base/mem.h"
+#include "node/call/last_reply.h"
 #include "redis/await.h"
 #include "redis/content.h"
 #include "redis/cut.h"
@@ -577,7 +579,10 @@ static enum ran run(struct request *r, struct group *g, bool brief)
                             .wait = &r->lock_wait};
     ahead_tell(r, &o);
     buf_clear(&r->reply);
+    struct crash_note note = {.on_crash = last_reply_to_request, .ctx = r};
+    crash_note_push(&note);
     enum ran ran = seat_run(g, r->command, &r->args, o, &r->reply, &r->hold);
+    crash_note_pop(&note);
     if (made) away_free(r);
     return ran;
 }
@@ -1015,6 +1020,7 @@ void request_replied(struct peer *p, const struct wire_reply *w)
     }
     unmap(r);
     if (w->status == WIRE_DONE && !wait_asks_again(r, w->reply)) {
+        r->refused |= last_reply_is(w->reply); /* or regains_its_turn would resend it */
         note_seen(r, w->upto);
         request_notices(r, w->notices);
         buf_clear(&r->reply);

@@ -6,8 +6,10 @@
 #include "redis/stage.h"
 #include "redis/walk.h"
 #include "redis/events.h"
+#include "base/crash.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/call/last_reply.h"
 #include "node/coord/txn.h"
 #include "redis/multi.h"
 #include "redis/once.h"
@@ -376,7 +378,10 @@ static void evaluate(struct transaction *t, bool bounded)
     uint64_t before = io_now(n->io);
     transaction_equip(t, v);
     if (bounded) v->work_max = seat_work_max(n, t->r->command, &t->r->args);
+    struct crash_note note = {.on_crash = last_reply_to_request, .ctx = t->r};
+    crash_note_push(&note);
     transaction_run(t, v);
+    crash_note_pop(&note);
     t->spent += io_now(n->io) - before;
     slice_spend(n, v->work, t->reply.size);
     slice_measure(n);

@@ -3,6 +3,8 @@
  * keys are of several. */
 #include "node/front/front.h"
 #include "base/assert.h"
+#include "base/crash.h"
+#include "node/call/last_reply.h"
 #include "redis/await.h"
 #include "redis/events.h"
 
@@ -117,7 +119,11 @@ static bool answer_stale(struct client *c, const struct command *cmd, const stru
     if (!client_may_read(c, g) || !txn_may_read(g, cmd, a)) return false;
     /* Its leader may hold for a cut what is here already. */
     if (c->node->now < g->stale_after && !MUTANT(MUTANT_CUT_STALE)) return false;
-    if (!seat_run_stale(g, cmd, a, options_of(c), &c->held)) return false;
+    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
+    crash_note_push(&note);
+    bool done = seat_run_stale(g, cmd, a, options_of(c), &c->held);
+    crash_note_pop(&note);
+    if (!done) return false;
     c->node->stats.reads_stale++;
     client_answer(c, HOLD_NONE, before);
     return true;
@@ -165,7 +171,11 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
         return;
     }
     if (cmd->flags & CMD_WRITE) client_wrote(c, g->id);
-    switch (seat_run(g, cmd, a, options, &c->held, &hold)) {
+    struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
+    crash_note_push(&note);
+    enum ran ran = seat_run(g, cmd, a, options, &c->held, &hold);
+    crash_note_pop(&note);
+    switch (ran) {
     case RAN_DONE:
         if (n->view.notices.size)
             answer_with_notices(make_request(c, cmd, a, g, slot), hold, before);

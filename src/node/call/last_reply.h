@@ -1,0 +1,26 @@
+/* The last reply of a node that crashes while it evaluates a client's command.
+ *
+ * Without it, the command looks like any other whose leader died: a forwarding node or a client
+ * library sends it to the next leader, which crashes too. So the signal handler tries to answer it
+ * with an error. The error is true, because effects leave a node only at the end of a loop
+ * iteration. This is best effort: it needs an idle socket and a crash on the event loop's thread.
+ */
+#ifndef SYNOD_NODE_CALL_LAST_REPLY_H
+#define SYNOD_NODE_CALL_LAST_REPLY_H
+
+#include "base/bytes.h"
+
+#define LAST_REPLY                                                                                 \
+    "-ERR internal error: the node crashed while it ran this command, which is a bug in synod; "   \
+    "nothing was changed; do not send it again\r\n"
+
+/* Callbacks for crash_note.on_crash (base/crash.h). */
+void last_reply_to_request(void *request); /* a struct request that is being evaluated */
+void last_reply_to_client(void *client); /* a struct client whose command has no answer entry yet */
+
+static inline bool last_reply_is(struct bytes reply)
+{
+    return bytes_equal(reply, BYTES(LAST_REPLY));
+}
+
+#endif
