@@ -166,6 +166,22 @@ TEST(client_list_does_not_repeat_a_client_without_limit)
     cluster_deinit(&c);
 }
 
+TEST(a_transaction_does_not_gather_the_nodes_own_replies_without_limit)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *client = client_open(&c, 0);
+    client_says(client, "set here 1", "+OK\r\n");
+    client_says(client, "multi", "+OK\r\n");
+    client_says(client, "del here", QUEUED);
+    client_says(client, "select 1", QUEUED);
+    for (int i = 0; i < 200; i++) client_says(client, "command docs", QUEUED);
+    client_say(client, "exec");
+    expect_error(client, "-EXECABORT Transaction discarded because the replies");
+    client_says(client, "exists here", ":1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(a_command_that_walks_a_huge_list_on_another_thread_is_refused_for_its_memory)
 {
     static uint8_t item[4 << 20];

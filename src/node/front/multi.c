@@ -13,6 +13,7 @@
 #include <string.h>
 
 #define ITEMS_MAX    (32u << 20) /* bytes of all commands together */
+#define GROWTH_MAX   (8u << 20)  /* bytes that replies of this node may add to them */
 #define COUNT_MAX    (RESP_ARGS_MAX - 3)
 #define WATCH_MAX    (4u << 20) /* bytes of what a connection watches: they travel with its EXEC */
 #define WATCH_OF_KEY 32         /* at most, without the key itself (redis/multi.h) */
@@ -168,6 +169,27 @@ static void item_answer(struct client *c, struct bytes *item, struct buf *own, s
     buf_deinit(&storage);
 }
 
+/* Fills in the items of `a` from the queued ones. Returns false, after writing an error, if the
+ * replies of this node grow too large: a short command such as COMMAND DOCS has a long reply. */
+static bool items_answer(struct client *c, struct bytes queued, struct cmd_args *a, struct buf *own,
+                         struct course *dbs, struct reply *out)
+{
+    struct reader r = reader_of(queued);
+    size_t growth = 0;
+    for (uint32_t i = 3; i < a->count && growth <= GROWTH_MAX; i++, own++) {
+        struct bytes item = a->v[i] = reader_blob(&r);
+        item_answer(c, &a->v[i], own, dbs);
+        if (own->size > item.size) growth += own->size - item.size;
+    }
+    if (growth <= GROWTH_MAX) return true;
+    c->db = dbs->before;
+    reply_errorf(out,
+                 "EXECABORT Transaction discarded because the replies to commands without keys "
+                 "are larger than %u MiB; send those commands outside MULTI",
+                 GROWTH_MAX >> 20);
+    return false;
+}
+
 /* Nothing of it is of any group. */
 static bool is_answered(const struct cmd_args *a)
 {
@@ -276,20 +298,16 @@ void multi_end_exec(struct client *c, bool traced, struct bytes token, struct re
                            head + 3 + whole.count};
     struct cmd_args a = {all.v + head, 3 + whole.count};
     struct buf *own = mem_zalloc((whole.count + 1) * sizeof *own);
-    struct reader r = reader_of(buf_bytes(&whole.items));
     struct course dbs = {false, c->db, c->db, c->db};
     if (head) all.v[0] = BYTES("SYNOD"), all.v[1] = BYTES("ONCE"), all.v[2] = token;
     a.v[0] = BYTES("SYNOD"), a.v[1] = BYTES("EXEC"), a.v[2] = buf_bytes(&whole.watches);
-    for (uint32_t i = 0; i < whole.count; i++) {
-        a.v[3 + i] = reader_blob(&r);
-        item_answer(c, &a.v[3 + i], &own[i], &dbs);
-    }
+    bool fits = items_answer(c, buf_bytes(&whole.items), &a, own, &dbs, out);
     /* A replica that does not lead cannot know what is watched: not for READONLY connections. */
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
-    if (c->tracker) multi_commands(&a, track_item, c);
-    if (is_answered(&a))
+    if (fits && c->tracker) multi_commands(&a, track_item, c);
+    if (fits && is_answered(&a))
         exec_answer(&a, traced, out);
-    else
+    else if (fits)
         exec_send(c, head ? command_named("synod|once") : exec_named(flags), &all, dbs, traced,
                   out);
     for (uint32_t i = 0; i < whole.count; i++) buf_deinit(&own[i]);
