@@ -7,8 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define HEAD_MAX   24 /* a type byte, an int64 in decimal, CR LF */
-#define BULK_FRAME 14 /* at most, around a bulk string: $, nine digits, CR LF twice */
+#define HEAD_MAX 24 /* a type byte, an int64 in decimal, CR LF */
 
 /* Two digits at a time. */
 static const char digit_pairs[] = "00010203040506070809101112131415161718192021222324"
@@ -137,10 +136,18 @@ void reply_append_part(struct reply *whole, const struct buf *part)
     if (has_room(whole, part->size)) buf_append_bytes(whole->out, buf_bytes(part));
 }
 
+/* With "$", the length and CR LF twice. */
+static size_t bulk_size(size_t size)
+{
+    size_t all = size + 6;
+    for (; size >= 10; size /= 10) all++;
+    return all;
+}
+
 void reply_bulk(struct reply *r, struct bytes s)
 {
     ASSERT(s.size <= INT64_MAX);
-    if (!has_room(r, s.size + BULK_FRAME)) return;
+    if (!has_room(r, bulk_size(s.size))) return;
     uint8_t *p = buf_reserve(r->out, HEAD_MAX + s.size + 2);
     put_head(r->out, '$', (int64_t)s.size);
     p = r->out->data + r->out->size;

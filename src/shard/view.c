@@ -179,7 +179,7 @@ bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
 {
     if (out != v->reply) return view_allocates(v, size);
     size_t end = MUTANT(MUTANT_REPLY_UNCHECKED) ? 0 : out->size + size;
-    if (end <= VIEW_REPLY_SLACK || end - VIEW_REPLY_SLACK <= v->reply_max) return true;
+    if (end <= VIEW_REPLY_SLACK || end <= v->reply_max) return true;
     if (!v->missed) view_refuse(v, VIEW_REPLY_TOO_LARGE);
     v->reply_lacks += size;
     return false;

@@ -184,8 +184,8 @@ static inline void view_frees(struct view *v, size_t size)
 }
 /* Asked before a string of `size` bytes is appended to `out`, which is the reply or a temporary
  * part of it. Returns false if the string must be left out, because the view refuses or has missed.
- * The reply may pass its limit by VIEW_REPLY_SLACK, so that the runner learns the exact size of a
- * small reply that did not fit. */
+ * A reply of up to VIEW_REPLY_SLACK bytes is always written in full, so that the runner learns its
+ * exact size if it did not fit. */
 #define VIEW_REPLY_SLACK (64u << 10)
 bool view_reply_grows(struct view *v, const struct buf *out, size_t size);
 /* Who may answer in parts should do so now. */
