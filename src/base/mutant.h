@@ -193,7 +193,13 @@ enum mutant {
     MUTANT_EXPIRED_LOCKED =
         219, /* a key is told to have expired that a transaction is about to keep */
     /* overload */
-    MUTANT_WAKE_ALL = 258, /* every lock release retries every waiter */
+    MUTANT_WAKE_ALL = 258,                /* every lock release retries every waiter */
+    MUTANT_ADMISSION_NONE = 259,          /* transactions on contended keys all start at once */
+    MUTANT_ADMISSION_DECLARED_ONLY = 260, /* scripts do not queue for undeclared keys */
+    MUTANT_ADMISSION_UNBOUNDED = 261,     /* a request is refused only at its deadline */
+    MUTANT_ADMISSION_HOSTAGE = 262,       /* one blocked key fills the queues of available keys */
+    MUTANT_ADMISSION_NO_WAKE = 263, /* the head of a queue is not woken when its key is released */
+    MUTANT_TIMEOUT_CLUSTERDOWN = 264, /* every timeout is reported as a missing leader */
     /* counters that only rise, and snapshot leases (docs/LIMITS.md) */
     MUTANT_RUN_ID_32 = 243,            /* an inner run's reference to a run is read as 32 bits */
     MUTANT_RUN_ID_UNGATED = 244,       /* long run ids are written before all nodes can read them */

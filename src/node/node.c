@@ -40,6 +40,7 @@ static void config_defaults(struct node_config *c)
     default_u32(&c->heartbeat_ms, 50);
     default_u32(&c->election_ms, 300);
     default_u32(&c->campaigns_max, 128);
+    default_u32(&c->txn_queue_ms, 7000);
     default_u32(&c->clients_max, 10000);
     default_u32(&c->clients_limit, 1000000);
     default_u32(&c->capacity, 100);

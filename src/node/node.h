@@ -96,6 +96,7 @@ struct node_config {
     uint32_t heartbeat_ms;   /* 0: 50 */
     uint32_t election_ms;    /* 0: 300 */
     uint32_t campaigns_max;  /* groups of this node that campaign at once; 0: 128 */
+    uint32_t txn_queue_ms;   /* longest expected wait for a contended key; 0: 7000 */
     uint32_t clients_max;    /* 0: 10000 */
     uint32_t clients_limit;  /* no more may be asked for; 0: a million */
     uint32_t job_slots;      /* attempts of jobs' tasks at once; 0: none */

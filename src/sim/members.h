@@ -152,6 +152,7 @@ struct sim {
     struct readers *readers;    /* the same */
     struct onlookers *onlookers;
     struct listeners *listeners;
+    struct crowd *crowd;
     struct operator* operator;
 };
 

@@ -13,6 +13,6 @@ twin_dep = declare_dependency(link_with: twin_lib, dependencies: [redis_dep])
 
 # Whole clusters in the world, their clients, their nemesis, and what is checked of them.
 sim_lib = static_library('synod_sim',
-  files('run.c', 'members.c', 'agree.c', 'nemesis.c', 'composed.c', 'workload.c', 'caller.c', 'bank.c', 'cuts.c', 'append.c', 'once.c', 'queue.c', 'readers.c', 'onlook.c', 'listen.c', 'jobs.c', 'jobs_answers.c', 'jobs_sweep.c', 'operator.c', 'settle.c', 'shim.c', 'history.c'),
+  files('run.c', 'members.c', 'agree.c', 'nemesis.c', 'composed.c', 'workload.c', 'caller.c', 'bank.c', 'cuts.c', 'append.c', 'once.c', 'queue.c', 'readers.c', 'onlook.c', 'listen.c', 'crowd.c', 'jobs.c', 'jobs_answers.c', 'jobs_sweep.c', 'operator.c', 'settle.c', 'shim.c', 'history.c'),
   include_directories: inc, dependencies: [sim_world_dep, check_dep, twin_dep, node_dep, space_dep])
 sim_dep = declare_dependency(link_with: sim_lib, dependencies: [sim_world_dep, check_dep, twin_dep, node_dep, space_dep])

@@ -1,5 +1,6 @@
 /* A run from its seed to its verdict. */
 #include "sim/members.h"
+#include "sim/crowd.h"
 #include "sim/listen.h"
 
 #include "node/wire/wire.h"
@@ -136,6 +137,7 @@ static void draw_knobs(struct sim *s)
     c->drift_ppm = (uint32_t)PICK(s, 5000, 5000, 20000, 100000);
     c->campaigns_max = (uint32_t)PICK(s, 0, 1, 2);
     c->job_slots = 2;
+    c->txn_queue_ms = crowd_queue_ms(s);
     if (s->groups == 2) c->secret = BYTES("what the nodes of this run share");
     s->drift_ppm = s->options.drift_ppm ? s->options.drift_ppm : (int32_t)c->drift_ppm;
     s->latency_ns = draw(s, 0, 2)
@@ -241,6 +243,7 @@ static bool callers_answered(struct sim *s, char *missing, size_t size)
            askers_satisfied(s->askers, missing, size) && cuts_satisfied(s->cuts, missing, size) &&
            queues_satisfied(s->queues, missing, size) &&
            readers_satisfied(s->readers, missing, size) &&
+           crowd_satisfied(s->crowd, missing, size) &&
            listeners_satisfied(s->listeners, missing, size);
 }
 
@@ -291,6 +294,7 @@ static void phase_liveness(struct sim *s)
     queues_demand(s->queues);
     readers_demand(s->readers);
     listeners_demand(s->listeners);
+    crowd_demand(s->crowd);
     cuts_demand(s->cuts);
     clerks_demand(s->clerks);
     uint64_t began = world_now(s->w);
@@ -305,6 +309,7 @@ static void phase_liveness(struct sim *s)
     queues_quiet(s->queues);
     readers_quiet(s->readers);
     listeners_quiet(s->listeners);
+    crowd_quiet(s->crowd);
     onlookers_quiet(s->onlookers);
     cuts_quiet(s->cuts);
     workload_demand_reads(s->workload);
@@ -373,6 +378,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->readers = readers_new(s);
     s->onlookers = onlookers_new(s);
     s->listeners = listeners_new(s);
+    s->crowd = crowd_new(s);
     s->cuts = cuts_new(s);
     s->clerks = clerks_new(s);
     for (uint32_t i = 0; i < s->founders; i++)
@@ -408,6 +414,7 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     queues_free(s->queues);
     readers_free(s->readers);
     listeners_free(s->listeners);
+    crowd_free(s->crowd);
     onlookers_free(s->onlookers);
     operator_free(s->operator);
     result->hash = world_hash(s->w);

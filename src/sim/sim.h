@@ -87,6 +87,7 @@ struct sim_options {
     X(bank) X(transfers) X(audits) X(pairs) X(bank_refused) X(bank_unknown)                        \
     X(scribes) X(lists) X(lists_opened) X(lists_done) X(lists_refused) X(lists_unknown)                            \
     X(onlookers) X(looks) X(stale_reads) X(listeners) X(messages) X(invalidated)                   \
+    X(crowds) X(crowd_done) X(crowd_overloaded)                                                    \
     X(queues) X(queue_given) X(queue_taken) X(queue_unsure) X(queue_lost)                          \
     X(readers) X(readers_committed) X(readers_overlapped) X(idle_readers_aborted)                  \
     X(writes_beside_readers) X(writes_past_idle_readers)                                           \

@@ -2,6 +2,8 @@
  * different groups. */
 #include "cluster.h"
 
+#include "ring/slot.h"
+
 #define OK "+OK\r\n"
 
 /* The sum of an INFO field over the running nodes. */
@@ -63,6 +65,280 @@ TEST(a_lock_release_retries_only_the_waiters_that_can_proceed)
     client_says(holder, "GET a", "$2\r\n60\r\n");
     assert_in_range(info_sum(&c, "lock_conflicts"), SESSIONS + WRITERS, 3 * (SESSIONS + WRITERS));
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+static void expect_error(struct client *k, const char *beginning)
+{
+    struct buf storage = {0};
+    struct bytes reply = client_reply(k, &storage);
+    if (!bytes_begins(reply, beginning))
+        fail_msg("got %.*s", (int)reply.size, (const char *)reply.data);
+    buf_deinit(&storage);
+}
+
+static void set_disk_ms(struct cluster *c, uint64_t ms)
+{
+    for (uint32_t n = 0; n < c->nodes; n++) world_disk(c->w, n)->write_ns = ms * MILLISECOND;
+}
+
+/* The group of a, b, c or d. */
+static uint32_t group_of(const char *key)
+{
+    return slot_of(bytes_str(key)) * 4u / SLOT_COUNT;
+}
+
+/* ---- many clients in a closed loop ---- */
+
+struct workload {
+    const char *request;
+    uint32_t replies; /* to it; the last one counts */
+    bool increments;  /* a */
+};
+
+static const struct workload workloads[] = {
+    {"EVAL \"redis.call('INCR',KEYS[1]) return redis.call('INCR',KEYS[2])\" 2 a b", 1, true},
+    {"EVAL \"redis.call('INCR','a') return redis.call('INCR','b')\" 0", 1, true},
+    {"EVAL \"redis.call('SET','a',(redis.call('GET','a') or 0)+1) return redis.call('INCR','b')\" "
+     "0",
+     1, true},
+    {"MSET a 1 b 1", 1, false},
+    {"MULTI\r\nINCR a\r\nINCR b\r\nEXEC", 4, true}};
+
+struct load {
+    const struct workload *workload;
+    uint32_t clients;
+    struct {
+        struct client *k;
+        uint32_t replies_due;
+        uint64_t sent_at;
+    } each[CLIENTS_MAX];
+    uint32_t done, refused;
+    uint64_t slowest_refusal;
+};
+
+static void load_take_reply(struct load *l, uint32_t i, uint64_t now)
+{
+    struct buf storage = {0};
+    struct bytes reply = client_reply(l->each[i].k, &storage);
+    if (bytes_begins(reply, "-TRYAGAIN overloaded: too many transactions")) {
+        l->refused++;
+        if (now - l->each[i].sent_at > l->slowest_refusal)
+            l->slowest_refusal = now - l->each[i].sent_at;
+    } else if (reply.data[0] == '-') {
+        fail_msg("got %.*s", (int)reply.size, (const char *)reply.data);
+    } else {
+        l->done += l->each[i].replies_due == 1;
+    }
+    l->each[i].replies_due--;
+    buf_deinit(&storage);
+}
+
+/* Each client repeats its request for `ms`. Returns how many were done in that time. */
+static uint32_t load_run(struct cluster *c, struct load *l, uint32_t nodes, uint64_t ms)
+{
+    uint64_t end = world_now(c->w) + ms * MILLISECOND;
+    uint32_t in_time = 0;
+    for (uint32_t i = 0; i < l->clients; i++) l->each[i].k = client_open(c, i % nodes);
+    for (bool busy = true; busy; cluster_run(c, 5)) {
+        uint64_t now = world_now(c->w);
+        busy = false;
+        for (uint32_t i = 0; i < l->clients; i++) {
+            assert_non_null(l->each[i].k->conn);
+            while (l->each[i].k->got.size) load_take_reply(l, i, now);
+            if (!l->each[i].replies_due && now < end) {
+                client_say(l->each[i].k, "%s", l->workload->request);
+                l->each[i].replies_due = l->workload->replies;
+                l->each[i].sent_at = now;
+            }
+            busy |= l->each[i].replies_due > 0;
+        }
+        if (now < end) in_time = l->done;
+    }
+    return in_time;
+}
+
+/* With these disks a commit takes so long that 130 clients are more than 10 s of work. */
+static uint32_t throughput(const struct workload *w, uint32_t clients, uint32_t nodes)
+{
+    struct cluster c;
+    struct load l = {w, clients};
+    char value[32];
+    cluster_init(&c, 3, 4, 3);
+    set_disk_ms(&c, 40);
+    uint32_t done = load_run(&c, &l, nodes, 25000);
+    assert_int_equal(info_sum(&c, "transaction_queue_length"), 0);
+    assert_int_equal(info_sum(&c, "refused_overload"), l.refused);
+    assert_int_equal(info_sum(&c, "transactions_aborted"), 0);
+    assert_in_range(info_sum(&c, "lock_conflicts"), 0, 20 * l.done);
+    snprintf(value, sizeof value, ":%u\r\n", w->increments ? l.done : 1);
+    client_says(l.each[0].k, "INCRBY a 0", value); /* refused requests were not executed */
+    cluster_deinit(&c);
+    return done;
+}
+
+TEST(throughput_on_hot_keys_holds_when_the_queue_exceeds_the_deadline)
+{
+    for (size_t i = 0; i < sizeof workloads / sizeof *workloads; i++) {
+        uint32_t peak = throughput(&workloads[i], 3, 3);
+        assert_in_range(throughput(&workloads[i], 130, 1), peak * 7 / 10, UINT32_MAX);
+        assert_in_range(throughput(&workloads[i], 130, 3), peak * 7 / 10, UINT32_MAX);
+    }
+}
+
+TEST(a_request_that_would_wait_too_long_is_refused_long_before_its_deadline)
+{
+    struct cluster c;
+    struct load l = {&workloads[0], 100};
+    cluster_init(&c, 3, 4, 3);
+    c.member[0].config.txn_queue_ms = 300;
+    cluster_kill(&c, 0);
+    cluster_start(&c, 0);
+    cluster_run(&c, 3000);
+    set_disk_ms(&c, 5);
+    (void)load_run(&c, &l, 1, 2000);
+    assert_true(l.refused > 0);
+    assert_in_range(l.slowest_refusal, 0, 1000 * MILLISECOND);
+    /* Refusals are paced, although these clients retry at once. */
+    assert_in_range(l.refused, 0, l.clients * (2000 / (300 / 3) + 1));
+    cluster_deinit(&c);
+}
+
+/* ---- keys that are not contended ---- */
+
+/* Returns the clients, which have sent the request. */
+static struct client *send_many(struct cluster *c, uint32_t node, uint32_t count, const char *line)
+{
+    struct client *first = &c->client[c->clients];
+    for (uint32_t i = 0; i < count; i++) client_say(client_open(c, node), "%s", line);
+    return first;
+}
+
+static uint64_t ms_to_answer(struct cluster *c, uint32_t node, const char *line)
+{
+    struct client *k = client_open(c, node);
+    uint64_t before = world_now(c->w);
+    client_says(k, line, OK);
+    return (world_now(c->w) - before) / MILLISECOND;
+}
+
+TEST(a_long_queue_delays_neither_unrelated_keys_nor_the_other_keys_of_its_waiters)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    set_disk_ms(&c, 20);
+    (void)send_many(&c, 0, 100, "MSET a 1 b 1");
+    (void)send_many(&c, 0, 1, "MSET a 1 c 1");
+    cluster_run(&c, 100);
+    assert_in_range(ms_to_answer(&c, 0, "MSET c 2 d 2"), 0, 200);
+    assert_in_range(ms_to_answer(&c, 0, "SET a 2"), 0, 500);
+    assert_in_range(info_sum(&c, "transaction_queue_length"), 50, 100);
+    cluster_deinit(&c);
+}
+
+TEST(transactions_behind_a_held_lock_do_not_block_their_other_keys)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    (void)hold_key(&c, 1, "a");
+    (void)send_many(&c, 0, 20, "MSET a 1 b 1");
+    (void)send_many(&c, 0, 20, "MSET b 1 c 1 a 1");
+    cluster_run(&c, 10);
+    assert_in_range(ms_to_answer(&c, 0, "MSET b 2 d 2"), 0, 1000);
+    assert_in_range(ms_to_answer(&c, 0, "MSET c 2 d 2"), 0, 50);
+    cluster_deinit(&c);
+}
+
+/* A script that finds its keys blocked must still queue, or slow commits never recover. */
+TEST(scripts_with_undeclared_keys_queue_behind_a_held_lock)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    (void)hold_key(&c, 1, "a");
+    (void)send_many(&c, 0, 1, workloads[1].request);
+    cluster_run(&c, 1000);
+    (void)send_many(&c, 0, 20, workloads[1].request);
+    cluster_run(&c, 100);
+    assert_int_equal(info_sum(&c, "transaction_queue_length"), 20);
+    cluster_deinit(&c);
+}
+
+TEST(clients_that_are_closed_leave_the_queue)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, 1, "a");
+    (void)send_many(&c, 0, 9, "MSET a 1 b 1");
+    cluster_run(&c, 100);
+    assert_int_equal(info_sum(&c, "transaction_queue_length"), 8);
+    struct client *k = client_open(&c, 0);
+    client_says(k, "CLIENT KILL TYPE normal", ":9\r\n");
+    cluster_run(&c, 100);
+    assert_int_equal(info_sum(&c, "transaction_queue_length"), 0);
+    client_says(holder, "COMMIT", OK);
+    client_says(k, "MSETNX b 2 c 2", ":1\r\n");
+    cluster_deinit(&c);
+}
+
+/* ---- errors name their cause ---- */
+
+TEST(transactions_behind_a_held_lock_report_the_lock)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    (void)hold_key(&c, 1, "a");
+    struct client *k = send_many(&c, 0, 20, "MSET a 1 b 1");
+    for (int i = 0; i < 20; i++)
+        expect_error(&k[i], "-TXNABORT keys of this transaction were locked");
+    assert_int_equal(info_sum(&c, "refused_locked"), 20);
+    cluster_deinit(&c);
+}
+
+TEST(transactions_on_a_group_without_a_leader_report_that)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_kill(&c, 1);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 3000);
+    struct client *k = send_many(&c, 0, 20, "MSET a 1 b 1");
+    for (int i = 0; i < 20; i++) expect_error(&k[i], "-CLUSTERDOWN no leader");
+    assert_int_equal(info_sum(&c, "refused_no_leader"), 20);
+    cluster_deinit(&c);
+}
+
+TEST(a_forwarded_pipeline_behind_a_held_lock_is_refused_and_never_executed)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, 0, "a");
+    struct client *k = client_open(&c, cluster_other(&c, group_of("a")));
+    client_send(k, BYTES("INCR a\r\nINCR a\r\nINCR a\r\n"));
+    expect_error(k, "-TRYAGAIN keys of this command were locked");
+    for (int i = 0; i < 2; i++) expect_error(k, "-TRYAGAIN this command timed out behind earlier");
+    client_says(holder, "COMMIT", OK);
+    cluster_run(&c, 100);
+    client_says(k, "GET a", "$1\r\n0\r\n");
+    cluster_deinit(&c);
+}
+
+/* One node, so that no other replica takes the group over. */
+TEST(a_stalled_disk_is_not_reported_as_a_lost_leader)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *k = client_open(&c, 0), *later = client_open(&c, 0);
+    client_says(k, "SET a 0", OK);
+    set_disk_ms(&c, 25000);
+    client_say(k, "SET a 1");
+    for (int i = 0; i < 3000; i++) { /* until the leader has no room for another entry */
+        client_say(later, "SET b %01900d", i);
+        cluster_run(&c, 1);
+    }
+    struct client *last = send_many(&c, 0, 1, "SET c 1");
+    expect_error(k, "-UNKNOWN timed out after 10 s");
+    expect_error(last, "-TRYAGAIN overloaded: this command timed out because the disks");
+    assert_int_equal(info_sum(&c, "refused_no_leader"), 0);
     cluster_deinit(&c);
 }
 

@@ -38,7 +38,7 @@ struct seen {
 
 struct client {
     struct list link;    /* node->clients */
-    struct list waiting; /* node->waiting while it has answers, but not while it waits for a key */
+    struct list waiting; /* node->waiting while it has answers, unless is_dormant (client.c) */
     struct node *node;
     struct io_conn *conn;
     uint64_t id;

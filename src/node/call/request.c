@@ -28,7 +28,7 @@
 #define MISSES_MAX                                                                                 \
     12 /* then the reactor itself reads: a value larger than every cache would miss for ever */
 #define FETCH_KEYS      1024u
-#define BARRED_SPARE    (1000 * MS)
+#define REFUSAL_LEAD    (1000 * MS)
 #define DEADLINES_EVERY (250 * MS) /* at least: time may stand still for one */
 #define DEADLINES_REST  1000u      /* ns, for each request: a look takes a few per cent of that */
 #define SPARES_MAX      1024u /* requests that ended serve again: forwarding allocates nothing, */
@@ -335,10 +335,14 @@ static void request_error(struct request *r, const char *text)
     request_done(r);
 }
 
-static void give_up(struct request *r, const char *text)
+static bool is_for_client(const struct request *r);
+
+static void give_up(struct request *r)
 {
+    enum timeout_cause cause = request_timeout_cause(r);
+    if (is_for_client(r) && !txn_is(r->command)) timeout_count(r->node, cause);
     r->given_up = true;
-    request_error(r, text);
+    request_error(r, timeout_text(cause));
 }
 
 /* Nothing new of its client is done before this is settled. */
@@ -359,7 +363,8 @@ bool request_asks_again(struct request *r)
     return true;
 }
 
-void request_status(struct request *r, enum wire_status status)
+/* `text` is the error for a requester on this node; a peer gets only the status. */
+static void end_with_status(struct request *r, enum wire_status status, const char *text)
 {
     if (!MUTANT(MUTANT_NOTICE_UNDONE)) buf_clear(&r->notices);
     if (r->origin) {
@@ -376,12 +381,16 @@ void request_status(struct request *r, enum wire_status status)
     }
     r->node->stats.not_done += status != WIRE_UNKNOWN;
     buf_clear(&r->reply);
-    reply_error(&(struct reply){&r->reply, r->version},
-                status == WIRE_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
+    reply_error(&(struct reply){&r->reply, r->version}, text);
     r->unknown = status == WIRE_UNKNOWN;
     r->refused = !r->unknown;
     r->given_up = true;
     request_done(r);
+}
+
+void request_status(struct request *r, enum wire_status status)
+{
+    end_with_status(r, status, status == WIRE_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
 }
 
 /* Frees a request that is `gone` and was not evaluated. The node that called off a blocking command
@@ -1076,6 +1085,17 @@ void request_conn_lost(struct node *n, struct io_conn *conn)
 
 /* ---- time, and the end ---- */
 
+/* The request has reached its leader, so a write may still take effect. */
+static void give_up_unanswered(struct request *r)
+{
+    enum wire_status status = r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE;
+    const struct group *g = group_named(r->node, r->group);
+    if (g && group_leader_is_reachable(g))
+        end_with_status(r, status, r->writes ? TEXT_SLOW_WRITE : TEXT_SLOW_READ);
+    else
+        end_with_status(r, status, r->writes ? TEXT_UNKNOWN : TEXT_NO_LEADER);
+}
+
 /* It may be gone afterwards, and its parent, which stands before it in node->requests. */
 static void request_expired(struct request *r)
 {
@@ -1088,8 +1108,7 @@ static void request_expired(struct request *r)
         if (r->origin)
             request_status(r, WIRE_NOT_DONE);
         else
-            give_up(r, "CLUSTERDOWN no leader could be reached for the keys of this command "
-                       "within 10 s; nothing was changed");
+            give_up(r);
         break;
     case REQUEST_RUNNING:
         if (r->children) break; /* they have deadlines of their own */
@@ -1098,27 +1117,32 @@ static void request_expired(struct request *r)
             request_done(r);
             break;
         }
-        request_status(r, r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE);
+        give_up_unanswered(r);
         break;
     case REQUEST_FORWARDED:
         if (r->wanted) room_call_off(r, false);
-        request_status(r, r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE);
+        give_up_unanswered(r);
         break;
     default: break;
     }
 }
 
-/* Its keys are locked: said before the asker's node gives up, which would not know why. */
-static bool is_barred(const struct request *r)
+/* The leader refuses a waiting request shortly before the forwarding node would time out, because
+ * that node would know neither the cause nor that nothing was executed. */
+static bool is_refused_early(const struct request *r)
 {
-    return r->barred && r->state == REQUEST_WAITING && r->node->now + BARRED_SPARE > r->deadline;
+    if (r->state != REQUEST_WAITING || r->node->now + REFUSAL_LEAD <= r->deadline) return false;
+    if (r->barred) return true;
+    bool in_progress = r->away || r->ahead || r->large || r->wait_replicas;
+    return r->origin && !in_progress && is_for_client(r) && !txn_is(r->command) &&
+           group_serves(r->node->group[r->group]);
 }
 
 /* It waits for its own client to read, or for one before it: no time passes for it. */
 static bool time_stands_still(const struct request *r)
 {
     const struct client *c = r->parent ? r->parent->client : r->client;
-    return r->origin ? r->large || r->follows : c && client_lags(c);
+    return r->origin ? r->large || (r->follows && !order_is_locked_out(r)) : c && client_lags(c);
 }
 
 /* Nearly all end long before their time, so they share one alarm. */
@@ -1135,8 +1159,8 @@ void request_deadlines(struct alarm *node_deadlines)
         uint64_t passed = n->now - (r->came > before && r->came <= n->now ? r->came : before);
         bool still = time_stands_still(r) && r->deadline < UINT64_MAX - passed;
         request_until(r, r->deadline + (still ? passed : 0));
-        if (is_barred(r))
-            give_up(r, TEXT_LOCKED);
+        if (is_refused_early(r))
+            give_up(r);
         else if (n->now > r->deadline)
             request_expired(r);
     }

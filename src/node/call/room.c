@@ -157,6 +157,13 @@ bool order_follows(struct request *r)
     return true;
 }
 
+/* A first one that has not been tried yet has just replaced one that timed out. */
+bool order_is_locked_out(const struct request *r)
+{
+    const struct request *first = map_get(&r->node->first_of, key_of(r));
+    return first && !first->large && (first->barred || first->cause == CAUSE_ANY);
+}
+
 void order_waits(struct request *r)
 {
     ASSERT(r->origin && !r->first && !r->follows);

@@ -19,6 +19,13 @@
 #define LOCK_ITEMS                                                                                 \
     1000 /* that are asked for at once: the leader locks and reads them in one turn */
 
+#define TEXT_TXN_LOCKED                                                                            \
+    "TXNABORT keys of this transaction were locked by others, or their leaders changed, for 10 "   \
+    "s; nothing was changed, send it again"
+#define TEXT_CONTENDED                                                                             \
+    "TRYAGAIN overloaded: too many transactions are waiting for the same keys; nothing was "       \
+    "changed, send it again after a pause"
+
 /* ---- making and ending ---- */
 
 static void transaction_free(struct transaction *t)
@@ -29,6 +36,7 @@ static void transaction_free(struct transaction *t)
         buf_deinit(&p->lo), buf_deinit(&p->hi);
     }
     list_remove(&t->link);
+    txn_queue_leave(t);
     if (t->trace) txn_trace_end(t);
     if (t->r) t->r->keeper = NULL;
     alarm_clear(&t->node->alarms, &t->look);
@@ -310,6 +318,7 @@ static void send_part(struct transaction *t, uint32_t i)
 void transaction_answer(struct transaction *t)
 {
     struct request *r = t->r;
+    txn_queue_leave(t);
     t->r = NULL;
     t->wait_until = 0;
     r->keeper = NULL;
@@ -344,6 +353,7 @@ static struct transaction *try_again(struct transaction *t)
     if (t->parts && t->part[0].walks) wait += WALK_PAUSE * (n->now - t->tried_at) / MS;
     t->r = NULL;
     if (t->trace) txn_trace_again(t, next);
+    txn_queue_move(t, next);
     next->start = t->start;
     next->began_at = t->began_at;
     next->deadline = t->deadline;
@@ -353,6 +363,27 @@ static struct transaction *try_again(struct transaction *t)
     next->begin_at =
         n->now + prng_below(&n->random, (wait < PAUSE_MAX ? wait : PAUSE_MAX) * MS) + 1;
     return next;
+}
+
+static bool lacks_leader(const struct transaction *t)
+{
+    for (uint32_t i = 0; i < t->parts; i++) {
+        const struct group *g = group_named(t->node, t->part[i].group);
+        if (g && !group_leader_is_reachable(g)) return true;
+    }
+    return false;
+}
+
+/* Returns the error for a transaction that was aborted at its deadline, and counts the cause. */
+static const char *explain_timeout(struct transaction *t)
+{
+    enum timeout_cause cause = TIMEOUT_LOCKED;
+    if (lacks_leader(t))
+        cause = TIMEOUT_NO_LEADER;
+    else if (t->given_up) /* it was being evaluated, or waited for a time slice */
+        cause = t->lengthy ? TIMEOUT_LONG : TIMEOUT_BUSY;
+    if (t->r->client) timeout_count(t->node, cause);
+    return cause == TIMEOUT_LOCKED ? TEXT_TXN_LOCKED : timeout_text(cause);
 }
 
 static void aborted(struct transaction *t)
@@ -383,8 +414,7 @@ static void aborted(struct transaction *t)
                    " begins again, as old as this one",
                    t->start);
     else
-        buf_printf(&text, "TXNABORT keys of this transaction were locked by others, or their "
-                          "leaders changed, for 10 s; nothing was changed, send it again");
+        buf_printf(&text, "%s", explain_timeout(t));
     buf_u8(&text, 0);
     n->stats.txn_aborted++;
     if (t->r && !t->view && !t->error.size) t->r->given_up = true;
@@ -454,7 +484,8 @@ static void on_answered(struct transaction *t, uint8_t outcome)
             (void)try_again(t);
         } else {
             t->r->unknown = true;
-            answer_error(t, TEXT_UNKNOWN);
+            bool slow = t->node->now > t->deadline && !lacks_leader(t);
+            answer_error(t, slow ? TEXT_SLOW_WRITE : TEXT_UNKNOWN);
         }
     }
 }
@@ -527,6 +558,33 @@ static void begin(struct transaction *t)
     }
 }
 
+/* An overload refusal is always an error reply. The other two close the connection of a script or
+ * an EXEC, as the same timeouts of a running transaction do. */
+static void refuse_queued(struct transaction *t, enum txn_admission why)
+{
+    t->begun = t->over = true;
+    t->r->given_up = why != TXN_ADMIT_OVERLOAD;
+    if (why == TXN_ADMIT_OVERLOAD) {
+        timeout_count(t->node, TIMEOUT_BUSY);
+        answer_error(t, TEXT_CONTENDED);
+    } else if (why == TXN_ADMIT_LOCKED) {
+        timeout_count(t->node, TIMEOUT_LOCKED);
+        answer_error(t, TEXT_TXN_LOCKED);
+    } else {
+        timeout_count(t->node, TIMEOUT_NO_LEADER);
+        answer_error(t, TEXT_NO_LEADER);
+    }
+}
+
+static void begin_if_admitted(struct transaction *t)
+{
+    enum txn_admission admission = t->r->gone ? TXN_ADMIT_START : txn_queue_admit(t);
+    if (admission == TXN_ADMIT_START)
+        begin(t);
+    else if (admission != TXN_ADMIT_WAIT)
+        refuse_queued(t, admission);
+}
+
 static void look(struct alarm *a)
 {
     struct transaction *t = LIST_OF(a, struct transaction, look);
@@ -537,7 +595,7 @@ static void look(struct alarm *a)
     bool late = n->now > t->deadline || (t->wait_until && n->now > t->wait_until) ||
                 (early && t->r && t->r->gone);
     if (!t->begun) {
-        if (n->now >= t->begin_at && !transaction_follows(t)) begin(t);
+        if (n->now >= t->begin_at && !transaction_follows(t)) begin_if_admitted(t);
     } else if (late && !t->over && (early || t->again_at || t->machine.phase == TXN_VOTING)) {
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     } else if (t->again_at && n->now >= t->again_at) {
@@ -545,6 +603,7 @@ static void look(struct alarm *a)
     } else if (t->view) {
         session_look(t);
     }
+    txn_queue_check_blocked(t);
     transaction_stall_look(t);
     const uint64_t times[] = {t->begin_at, t->again_at, t->deadline + 1, t->wait_until + 1,
                               t->ask_at};
@@ -620,6 +679,8 @@ void txn_free_all(struct node *n)
         t->r = NULL;
         if (t->session) session_ended(t->session, "CLUSTERDOWN the node stops");
         if (t->trace) txn_trace_drop(t);
+        txn_queue_leave(t);
         transaction_end_if_over(t);
     }
+    map_deinit(&n->txn_queue.keys);
 }

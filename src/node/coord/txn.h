@@ -5,6 +5,7 @@
 #define SYNOD_NODE_COORD_TXN_H
 
 #include "node/coord/coord.h"
+#include "node/coord/txn_queue.h"
 #include "redis/txn.h"
 #include "shard/rows.h"
 #include "txn/txn.h"
@@ -56,7 +57,8 @@ struct transaction {
     uint64_t start, began_at, tried_at, deadline, begin_at, again_at;
     uint32_t tries, open, fetches; /* open: asks that were not answered */
     bool begun, over, retries, unwatched, free_of_room;
-    bool nil; /* a request with a token, whose EXEC is nil unless it was done */
+    bool nil;                   /* a request with a token, whose EXEC is nil unless it was done */
+    struct queue_entry *queued; /* txn_queue.h; NULL: not in the queue */
     struct txn machine;
     struct txn_stall stall;
     struct txn_part *state;
@@ -105,6 +107,8 @@ static inline bool transaction_idle(const struct transaction *t)
 
 /* txn_plan.c: from the request's arguments, by the map as it is now. */
 void transaction_plan(struct transaction *t);
+/* Its first step alone: t->item, without groups. May be called before transaction_plan. */
+void transaction_plan_keys(struct transaction *t);
 /* Of an open one: the keys of the command that it has now come to those that it had. */
 void transaction_plan_more(struct transaction *t);
 /* While it is evaluated: another key, or more of one, in this round. */

@@ -234,6 +234,8 @@ static void go_on(struct transaction *t, const struct view *v)
             t, "ERR the transaction came to too many keys that it had not declared, or parts of "
                "large values, one after another; nothing was changed: declare keys, or do it in "
                "parts");
+    else if (t->wants && t->node->now < t->deadline && txn_queue_defer(t))
+        transaction_retry(t);
     else if (t->wants)
         (void)transaction_lock_round(t, 0);
     else if (walk_is_first(buf_bytes(&v->miss_lo)) && t->node->group_count <= WALK_AT_ONCE &&
@@ -280,6 +282,7 @@ static void vote(struct transaction *t, const struct view *v)
     if (t->roams && is_overtaken(t)) return transaction_refuse_with(t, TEXT_OVERTAKEN);
     if (t->node->call->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
         return transaction_refuse_with(t, TEXT_ABANDONED);
+    txn_queue_leave(t); /* the successor's LOCK travels while this transaction commits */
     if (t->view || t->roams) transaction_put_all_items(t);
     split_effects(t, v);
     buf_append_bytes(&t->notices, buf_bytes(&v->notices));

@@ -43,6 +43,7 @@ bool txn_get_name(struct bytes name, struct txn_id *id)
 const char *txn_phase_name(const struct transaction *t)
 {
     if (transaction_idle(t)) return "open";
+    if (txn_queue_is_waiting(t)) return "queued";
     return t->begun ? phases[t->machine.phase] : "waiting";
 }
 

@@ -123,16 +123,25 @@ static void plan_keys(struct planning *p, const struct command *c, const struct 
     }
 }
 
-void transaction_plan(struct transaction *t)
+void transaction_plan_keys(struct transaction *t)
 {
     const struct request *r = t->r;
     struct planning p = {.t = t};
     struct cmd_args a;
     const struct command *c = once_request(r->command, &r->args, &a);
+    if (t->items) return;
     if (!t->nil) plan_keys(&p, c, &a);
     p.mode = LOCK_RECORD;
     if (txn_row(r->command, &r->args, &t->token)) plan_key(&p, buf_bytes(&t->token));
     plan_sort(t);
+}
+
+void transaction_plan(struct transaction *t)
+{
+    const struct request *r = t->r;
+    struct cmd_args a;
+    const struct command *c = once_request(r->command, &r->args, &a);
+    transaction_plan_keys(t);
     plan_parts(t);
     if (c->kind == CMD_IS_BATCH && !t->nil) multi_watched_each(a.v[2], plan_watch, t);
     t->free_of_room = !(r->command->flags & CMD_DENYOOM);

@@ -185,6 +185,7 @@ struct node {
     uint32_t pins;
     struct snapshot_poll snapshot_poll;
     struct jobs *jobs; /* that are owned here, and what is asked about jobs (job_internal.h) */
+    struct txn_queue txn_queue;
     uint64_t txn_seq;
     uint64_t txn_clock; /* the greatest age given or heard of: ms since 1970 << 20, and a count */
 };

@@ -4,6 +4,7 @@
 
 #include "node/core/peer.h"
 #include "base/rate_limit.h"
+#include "base/map.h"
 #include "base/spans.h"
 #include "redis/users.h"
 #include "script/engine.h"
@@ -75,6 +76,12 @@ struct append_mark { /* which of a group's appends a log record was */
     struct group *group;
 };
 
+struct txn_queue {     /* transactions that wait for contended keys (coord/txn_queue.h) */
+    struct map keys;   /* hash of an owned key -> its FIFO */
+    uint32_t waiting;  /* in all FIFOs */
+    uint64_t arrivals; /* transactions that ever waited */
+};
+
 struct node_stats {
     uint64_t commands, connections, rejected, forwarded, forwarded_in, evaluated, misses, entries,
         effects_bytes;
@@ -89,6 +96,8 @@ struct node_stats {
     uint64_t lock_conflicts;      /* attempts, in groups led here, that found a key locked */
     uint64_t txn_stalled;         /* attempts that released their locks early (coord/txn_stall.c) */
     uint64_t txn_readers_aborted; /* in groups led here (seat/lock_order.c) */
+    /* Requests that were not executed, by cause (call/timeout.c, coord/txn_queue.h). */
+    uint64_t refused_overload, refused_locked, refused_no_leader, refused_timeout;
     uint64_t cuts_made, cuts_void;      /* coordinated here; void: attempts */
     uint64_t hold_last_ns, hold_max_ns; /* of groups led here, for cuts */
 };

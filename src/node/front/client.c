@@ -45,6 +45,12 @@ static bool hangs_up(struct client *c, const struct answer *a)
     return c->in_doubt;
 }
 
+static const char *failure_text(enum hold_state state, bool timed_out)
+{
+    if (state == HOLD_UNKNOWN) return timed_out ? TEXT_SLOW_WRITE : TEXT_UNKNOWN;
+    return timed_out ? TEXT_SLOW_READ : TEXT_NOT_DONE;
+}
+
 /* Moves the first answer to the connection, if it may leave. */
 static bool answer_send(struct client *c)
 {
@@ -63,14 +69,15 @@ static bool answer_send(struct client *c)
         state = hold_state(c->node, &a->hold);
         if (state == HOLD_WAIT && c->node->now < a->began + ANSWER_DEADLINE) return false;
         /* Nobody waits for ever, not even where the log cannot be written and nobody else can. */
-        if (state == HOLD_WAIT) state = a->hold.read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
+        bool timed_out = state == HOLD_WAIT;
+        if (timed_out) state = a->hold.read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
         c->node->stats.unknown += state == HOLD_UNKNOWN;
         if (state != HOLD_READY && hangs_up(c, a)) return false;
         usage_note(c, a, bytes_of(c->held.data + c->held_at, a->size));
         if (state == HOLD_READY)
             buf_append(out, c->held.data + c->held_at, a->size);
         else if (!a->silent)
-            reply_error(&err, state == HOLD_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
+            reply_error(&err, failure_text(state, timed_out));
         if (state == HOLD_NOT_DONE) c->node->stats.not_done++;
     }
     c->held_at += a->size;
@@ -80,6 +87,15 @@ static bool answer_send(struct client *c)
     c->answer_seq++;
     c->moved_at = c->node->now;
     return true;
+}
+
+/* Returns true if nothing can be sent before request_done puts the client back on node->waiting.
+ * That list is walked in most iterations of the event loop, and thousands may be queued. */
+static bool is_dormant(const struct client *c)
+{
+    const struct request *r = client_first_request(c);
+    bool in_transaction = c->answer_count == 1 && r && r == c->barrier && r->keeper;
+    return c->answer_count == 0 || in_transaction || block_waits(r);
 }
 
 void client_release(struct client *c)
@@ -93,7 +109,7 @@ void client_release(struct client *c)
     if (sent && had_enough && c->barrier) request_nudge(c->barrier); /* it may have its turn */
     buf_drop_taken(&c->held, &c->held_at);
     buf_drop_taken(&c->said, &c->said_at);
-    if (c->answer_count == 0 || block_waits(client_first_request(c))) list_remove(&c->waiting);
+    if (is_dormant(c)) list_remove(&c->waiting);
     if (c->answer_count == 0) c->fenced = false;
     if (c->in_doubt || (c->closing && c->answer_count == 0)) {
         client_hang_up(c, true);

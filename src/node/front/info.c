@@ -122,6 +122,22 @@ static void info_errorstats(struct node *n, struct buf *out)
     usage_put_errors(n, out);
 }
 
+static void info_overload(const struct node *n, struct buf *out)
+{
+    const struct {
+        const char *name;
+        uint64_t value;
+    } fields[] = {{"lock_conflicts", n->stats.lock_conflicts},
+                  {"transaction_queue_length", n->txn_queue.waiting},
+                  {"transactions_queued", n->txn_queue.arrivals},
+                  {"refused_overload", n->stats.refused_overload},
+                  {"refused_locked", n->stats.refused_locked},
+                  {"refused_no_leader", n->stats.refused_no_leader},
+                  {"refused_timeout", n->stats.refused_timeout}};
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+        buf_printf(out, "%s:%llu\r\n", fields[i].name, (unsigned long long)fields[i].value);
+}
+
 static void info_stats(struct node *n, struct buf *out)
 {
     const struct node_stats *s = &n->stats;
@@ -182,7 +198,7 @@ static void info_stats(struct node *n, struct buf *out)
     const struct containment *containment = n->config.containment;
     buf_printf(out, "internal_errors:%llu\r\n",
                containment ? (unsigned long long)containment->failures : 0);
-    buf_printf(out, "lock_conflicts:%llu\r\n", (unsigned long long)s->lock_conflicts);
+    info_overload(n, out);
 }
 
 static long long staleness_ms(struct group *g)

@@ -65,6 +65,15 @@ uint16_t group_leader_node(const struct group *g)
     return node ? node : g->leader_hint;
 }
 
+/* A node without a replica is not told when the leader steps down, so it counts the members. */
+bool group_leader_is_reachable(const struct group *g)
+{
+    uint16_t leader = group_leader_node(g);
+    if (group_serves(g)) return true;
+    if (leader == g->node->identity.node || !ring_node_heard(g->node, leader)) return false;
+    return g->px ? paxos_leader(g->px) != 0 : group_has_majority(g);
+}
+
 bool group_serves(const struct group *g)
 {
     return g->leading && !g->broken && g->doubt != GROUP_LOST;

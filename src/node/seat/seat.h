@@ -124,7 +124,9 @@ bool group_is_elected(const struct group *g);
 /* A command may be evaluated now. Not while the leadership is handed over: it could be lost with
  * the old era, where the successor can simply be asked. */
 bool group_begins(const struct group *g);
-uint16_t group_leader_node(const struct group *g);             /* 0: unknown */
+uint16_t group_leader_node(const struct group *g); /* 0: unknown */
+/* Returns true if this node leads the group or is in contact with its last known leader. */
+bool group_leader_is_reachable(const struct group *g);
 struct group_peer *group_peer(struct group *g, uint16_t node); /* NULL: neither a member nor room */
 /* Leader: the leadership goes to that replica, once all that was evaluated is proposed. */
 void group_hand_over(struct group *g, uint16_t replica);

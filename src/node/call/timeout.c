@@ -1,0 +1,63 @@
+/* Why a waiting request ran out of time. Every reply made here means "not executed". */
+#include "node/call/request.h"
+
+#define NOT_EXECUTED "; nothing was changed, send it again"
+
+static const char *const texts[] = {
+    [TIMEOUT_NO_LEADER] = TEXT_NO_LEADER,
+    [TIMEOUT_LOCKED] = TEXT_LOCKED,
+    [TIMEOUT_BUSY] = "TRYAGAIN overloaded: this command timed out waiting for the CPU or for the "
+                     "link to its leader" NOT_EXECUTED,
+    [TIMEOUT_STORAGE] = "TRYAGAIN overloaded: this command timed out because the disks of its "
+                        "group do not keep up" NOT_EXECUTED,
+    [TIMEOUT_LONG] = "TRYAGAIN this command is long-running and timed out, including its wait "
+                     "behind other long commands; nothing was changed, send it again or in parts",
+    [TIMEOUT_PIPELINE] = "TRYAGAIN this command timed out behind earlier commands or unread "
+                         "replies of its connection" NOT_EXECUTED,
+    [TIMEOUT_MOVING] = "TRYAGAIN this command timed out while its group was being split, merged "
+                       "or handed to another leader" NOT_EXECUTED,
+};
+
+/* The request waits with CAUSE_LEADER although its group has a leader. */
+static enum timeout_cause cause_with_leader(const struct request *r, struct group *g)
+{
+    if (!list_empty(&r->slice.link)) return TIMEOUT_BUSY;
+    if (group_serves(g)) return TIMEOUT_MOVING;
+    /* If the link has room, the supposed leader has been rejecting the request. */
+    return peer_out_large(r->node, group_leader_node(g)) ? TIMEOUT_NO_LEADER : TIMEOUT_BUSY;
+}
+
+enum timeout_cause request_timeout_cause(const struct request *r)
+{
+    struct group *g = r->node->group[r->group];
+    if (!group_leader_is_reachable(g) || MUTANT(MUTANT_TIMEOUT_CLUSTERDOWN))
+        return TIMEOUT_NO_LEADER;
+    if (r->barred && g->locks.owners) return TIMEOUT_LOCKED;
+    if (r->follows) return TIMEOUT_PIPELINE;
+    switch (r->cause) {
+    case CAUSE_LEADER: return cause_with_leader(r, g);
+    case CAUSE_LOCK: return g->locks.owners ? TIMEOUT_LOCKED : TIMEOUT_MOVING;
+    case CAUSE_TURN:
+    case CAUSE_READER: return TIMEOUT_PIPELINE;
+    default: break;
+    }
+    if (r->lengthy || r->ahead) return TIMEOUT_LONG;
+    if (r->cause == CAUSE_APPLIED) return g->draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;
+    return r->origin ? TIMEOUT_PIPELINE : TIMEOUT_BUSY; /* it has not been tried yet */
+}
+
+void timeout_count(struct node *n, enum timeout_cause cause)
+{
+    switch (cause) {
+    case TIMEOUT_NO_LEADER: n->stats.refused_no_leader++; break;
+    case TIMEOUT_LOCKED: n->stats.refused_locked++; break;
+    case TIMEOUT_BUSY:
+    case TIMEOUT_STORAGE: n->stats.refused_overload++; break;
+    default: n->stats.refused_timeout++;
+    }
+}
+
+const char *timeout_text(enum timeout_cause cause)
+{
+    return texts[cause];
+}

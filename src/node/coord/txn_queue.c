@@ -1,0 +1,421 @@
+#include "node/coord/txn_queue.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "node/coord/txn.h"
+
+#define KEYS_MAX       1024u /* per transaction; further keys are not queued for */
+#define DEFERRALS_MAX  3u    /* restarts of one request for undeclared keys */
+#define SMOOTHING      32    /* samples in the moving average of service_ns */
+#define OUTLIER_FACTOR 4u
+#define RUN_TIME_MIN   (50 * MS) /* a transaction starts only with this much time left, */
+#define RUN_TIME_MAX   (3000 * MS)
+#define RUN_TIME_TURNS 8u          /* ... plus this many service times */
+#define BLOCKED_AFTER  (250 * MS)  /* of waiting for a lock */
+#define STALLED_AFTER  (3000 * MS) /* without progress: the cause is a lock, not the load */
+/* A refusal is sent no sooner than this fraction of the longest wait after the request arrived.
+ * Clients that retry at once would otherwise spend the node's CPU on refusals. */
+#define REFUSAL_DELAY_DIVISOR 3u
+
+struct queue_key {
+    uint64_t hash; /* keys with equal hashes share a FIFO, which is harmless */
+    uint16_t slot;
+    bool writes;
+};
+
+/* Exists while the key has an owner. */
+struct key_queue {
+    struct queue_entry *owner;
+    struct list waiting;  /* by arrival */
+    uint32_t writers;     /* in `waiting` */
+    bool blocked;         /* a running transaction has waited BLOCKED_AFTER for the key's group */
+    uint64_t progress_at; /* when an owner last finished in time */
+    uint64_t service_ns;  /* how long an owner keeps the key, on average */
+    uint64_t last_ns;     /* the same for the last owner */
+};
+
+enum entry_state { ENTRY_WAITING, ENTRY_READY, ENTRY_RUNNING, ENTRY_REFUSED };
+
+/* Passes from try to try of a request, until one of them needs no more locks. */
+struct queue_entry {
+    struct transaction *t;
+    uint8_t state;
+    uint8_t deferrals;
+    bool reentered;   /* an earlier try left the queue and failed to commit; it goes first */
+    uint64_t arrival; /* sequence number of its first wait; 0: it never waited */
+    uint64_t started_at;
+    uint64_t check_at;       /* RUNNING: for txn_queue_check_blocked */
+    struct key_queue *queue; /* WAITING: where, */
+    bool writes;             /* ... and whether it writes that key */
+    struct list link;
+    struct queue_key *key;
+    uint32_t keys, key_capacity;
+};
+
+/* ---- keys ---- */
+
+static struct txn_queue *queues_of(const struct queue_entry *e)
+{
+    return &e->t->node->txn_queue;
+}
+
+static struct key_queue *queue_of(const struct queue_entry *e, const struct queue_key *k)
+{
+    return map_get(&queues_of(e)->keys, k->hash);
+}
+
+static struct queue_key key_of(const struct item *item)
+{
+    return (struct queue_key){hash64(item->key, 0), slot_of(item->key),
+                              item->mode == LOCK_EXCLUSIVE};
+}
+
+/* Returns NULL if the entry has KEYS_MAX keys. */
+static struct queue_key *key_append(struct queue_entry *e, struct queue_key k)
+{
+    if (e->keys == KEYS_MAX) return NULL;
+    if (e->keys == e->key_capacity) {
+        e->key_capacity = e->key_capacity ? 2 * e->key_capacity : 16;
+        e->key = mem_realloc(e->key, e->key_capacity * sizeof *e->key);
+    }
+    e->key[e->keys] = k;
+    return &e->key[e->keys++];
+}
+
+/* Returns NULL if the entry already has the key in this mode or a stronger one. */
+static struct queue_key *key_add(struct queue_entry *e, struct queue_key k)
+{
+    for (struct queue_key *known = e->key; known && known < e->key + e->keys; known++) {
+        if (known->hash != k.hash) continue;
+        if (known->writes || !k.writes) return NULL;
+        known->writes = true;
+        return known;
+    }
+    return key_append(e, k);
+}
+
+static bool lacks_leader(const struct queue_entry *e, const struct queue_key *k)
+{
+    const struct node *n = e->t->node;
+    return !group_leader_is_reachable(n->group[n->slot_group[k->slot]]);
+}
+
+static bool is_blocked(const struct queue_entry *e, const struct queue_key *k)
+{
+    const struct key_queue *q = queue_of(e, k);
+    return (q && q->blocked) || lacks_leader(e, k);
+}
+
+/* Such an entry owns, and waits for, only its blocked keys. Otherwise one lost group or one idle
+ * BEGIN would fill the FIFOs of keys that are available. */
+static bool has_blocked_key(const struct queue_entry *e)
+{
+    for (uint32_t i = 0; i < e->keys && !MUTANT(MUTANT_ADMISSION_HOSTAGE); i++)
+        if (is_blocked(e, &e->key[i])) return true;
+    return false;
+}
+
+/* ---- waiting and starting ---- */
+
+static struct key_queue *own(struct queue_entry *e, const struct queue_key *k)
+{
+    uint64_t now = e->t->node->now;
+    struct key_queue *q = mem_alloc(sizeof *q);
+    *q = (struct key_queue){.owner = e, .progress_at = now};
+    list_init(&q->waiting);
+    map_put(&queues_of(e)->keys, k->hash, q);
+    return q;
+}
+
+static void own_free_keys(struct queue_entry *e)
+{
+    bool only_blocked = has_blocked_key(e);
+    for (uint32_t i = 0; i < e->keys; i++) {
+        const struct queue_key *k = &e->key[i];
+        if (k->writes && !queue_of(e, k) && (!only_blocked || is_blocked(e, k))) (void)own(e, k);
+    }
+}
+
+static void start(struct queue_entry *e)
+{
+    e->state = ENTRY_READY;
+    e->started_at = e->t->node->now;
+    own_free_keys(e);
+    if (e->arrival && !MUTANT(MUTANT_ADMISSION_NO_WAKE)) transaction_look_at(e->t, e->t->node->now);
+}
+
+static void unlink_waiter(struct queue_entry *e)
+{
+    e->queue->writers -= e->writes;
+    e->queue = NULL;
+    list_remove(&e->link);
+    queues_of(e)->waiting--;
+}
+
+static void refuse(struct queue_entry *e)
+{
+    e->state = ENTRY_REFUSED;
+    transaction_look_at(e->t, e->t->node->now);
+}
+
+/* Refuses the newest waiters while the FIFO holds more work than the configured wait. */
+static void trim(struct key_queue *q, const struct node *n)
+{
+    while (q->writers * q->service_ns > n->config.txn_queue_ms * MS &&
+           !MUTANT(MUTANT_ADMISSION_UNBOUNDED)) {
+        struct queue_entry *last = LIST_OF(q->waiting.prev, struct queue_entry, link);
+        unlink_waiter(last);
+        refuse(last);
+    }
+}
+
+static uint64_t arrival_of(const struct list *link)
+{
+    return LIST_OF(link, const struct queue_entry, link)->arrival;
+}
+
+/* An entry that has waited before keeps its rank. */
+static void wait_for(struct queue_entry *e, const struct queue_key *k)
+{
+    struct key_queue *q = queue_of(e, k);
+    struct list *before = &q->waiting;
+    if (!e->arrival) e->arrival = ++queues_of(e)->arrivals;
+    if (!list_empty(&q->waiting) && arrival_of(q->waiting.prev) > e->arrival)
+        for (before = q->waiting.next; arrival_of(before) < e->arrival;) before = before->next;
+    list_push(before, &e->link);
+    e->state = ENTRY_WAITING;
+    e->queue = q;
+    e->writes = k->writes;
+    q->writers += k->writes;
+    queues_of(e)->waiting++;
+    trim(q, e->t->node);
+}
+
+/* Returns k if another transaction owns it and it has more waiters than `best`, which may be NULL.
+ * Otherwise returns `best`. */
+static const struct queue_key *busier(const struct queue_entry *e, const struct queue_key *k,
+                                      const struct queue_key *best)
+{
+    const struct key_queue *q = queue_of(e, k);
+    if (!q || q->owner == e) return best;
+    return !best || q->writers > queue_of(e, best)->writers ? k : best;
+}
+
+/* Waits for the busiest owned key, or starts. */
+static void place(struct queue_entry *e, bool written_keys_only)
+{
+    const struct queue_key *best = NULL;
+    bool only_blocked = has_blocked_key(e);
+    for (uint32_t i = 0; i < e->keys; i++) {
+        const struct queue_key *k = &e->key[i];
+        if ((written_keys_only && !k->writes) || (only_blocked && !is_blocked(e, k))) continue;
+        best = busier(e, k, best);
+    }
+    best ? wait_for(e, best) : start(e);
+}
+
+/* ---- releasing ---- */
+
+/* One slow owner, as in a failover, must not make the FIFO look long. */
+static void note_progress(struct key_queue *q, uint64_t now)
+{
+    uint64_t took = now - q->owner->started_at;
+    uint64_t most = OUTLIER_FACTOR * (q->last_ns > q->service_ns ? q->last_ns : q->service_ns);
+    q->service_ns = (q->service_ns * (SMOOTHING - 1) + (took < most ? took : most)) / SMOOTHING;
+    q->last_ns = took;
+    q->progress_at = now;
+}
+
+static bool would_miss_deadline(const struct queue_entry *e, const struct key_queue *q)
+{
+    uint64_t needs = RUN_TIME_MIN + RUN_TIME_TURNS * q->service_ns;
+    return e->t->node->now + (needs < RUN_TIME_MAX ? needs : RUN_TIME_MAX) > e->t->deadline;
+}
+
+/* A new FIFO takes the estimate along with the waiters. */
+static void move_to_blocked_key(struct queue_entry *e, const struct key_queue *from)
+{
+    place(e, false);
+    if (!e->queue || e->queue->last_ns) return;
+    e->queue->service_ns = from->service_ns;
+    e->queue->last_ns = from->last_ns;
+}
+
+/* Starts the readers at the head of the FIFO and the first writer, which becomes the owner. */
+static void hand_over(struct key_queue *q, const struct queue_key *k, const struct node *n,
+                      bool progress)
+{
+    if (progress) note_progress(q, n->now);
+    q->owner = NULL;
+    while (!q->owner && !list_empty(&q->waiting)) {
+        struct queue_entry *e = LIST_OF(q->waiting.next, struct queue_entry, link);
+        unlink_waiter(e);
+        if (progress && would_miss_deadline(e, q)) {
+            refuse(e);
+        } else if (has_blocked_key(e) && !is_blocked(e, k)) {
+            move_to_blocked_key(e, q);
+        } else if (!e->writes) {
+            place(e, true);
+        } else {
+            q->owner = e;
+            start(e);
+        }
+    }
+    trim(q, n);
+}
+
+static void release(struct queue_entry *e, const struct queue_key *k, bool progress)
+{
+    struct key_queue *q = queue_of(e, k);
+    if (!q || q->owner != e) return;
+    hand_over(q, k, e->t->node, progress);
+    if (q->owner) return;
+    (void)map_remove(&queues_of(e)->keys, k->hash);
+    mem_free(q);
+}
+
+/* progress: the owner ended in time, so its keys are not blocked. */
+static void release_all(struct queue_entry *e, bool progress)
+{
+    for (uint32_t i = 0; i < e->keys && progress; i++) {
+        struct key_queue *q = queue_of(e, &e->key[i]);
+        if (q && q->owner == e) q->blocked = false;
+    }
+    for (uint32_t i = 0; i < e->keys; i++) release(e, &e->key[i], progress);
+}
+
+void txn_queue_leave(struct transaction *t)
+{
+    struct queue_entry *e = t->queued;
+    if (!e) return;
+    bool progress = e->state == ENTRY_RUNNING && t->node->now < t->deadline && t->r && !t->r->gone;
+    if (e->queue) unlink_waiter(e);
+    release_all(e, progress);
+    mem_free(e->key);
+    mem_free(e);
+    t->queued = NULL;
+}
+
+static bool awaits_lock(const struct transaction *t, const struct queue_key *k)
+{
+    uint32_t part = transaction_part_of(t, t->node->slot_group[k->slot]);
+    return part < t->parts && t->state[part].open;
+}
+
+/* Where commits are slow, a long wait for a lock is normal. */
+static uint64_t blocked_after_ns(const struct queue_entry *e)
+{
+    uint64_t usual = 0;
+    for (uint32_t i = 0; i < e->keys; i++) {
+        const struct key_queue *q = queue_of(e, &e->key[i]);
+        if (q && q->service_ns > usual) usual = q->service_ns;
+    }
+    return BLOCKED_AFTER + OUTLIER_FACTOR * usual;
+}
+
+void txn_queue_check_blocked(struct transaction *t)
+{
+    struct queue_entry *e = t->queued;
+    if (!e || e->state != ENTRY_RUNNING || MUTANT(MUTANT_ADMISSION_HOSTAGE)) return;
+    bool due = t->node->now >= e->check_at, writes = false;
+    if (due) e->check_at = t->node->now + BLOCKED_AFTER;
+    transaction_look_at(t, e->check_at);
+    if (!due || !t->begun || t->machine.phase != TXN_LOCKING) return;
+    for (uint32_t i = 0; i < e->keys; i++) writes |= e->key[i].writes;
+    for (uint32_t i = 0; i < e->keys && writes; i++) {
+        const struct queue_key *k = &e->key[i];
+        if (awaits_lock(t, k)) (queue_of(e, k) ? queue_of(e, k) : own(e, k))->blocked = true;
+    }
+    for (uint32_t i = 0; i < e->keys; i++)
+        if (!awaits_lock(t, &e->key[i])) release(e, &e->key[i], false);
+}
+
+/* ---- entering ---- */
+
+static void enter(struct transaction *t)
+{
+    struct queue_entry *e = t->queued = mem_zalloc(sizeof *e);
+    e->t = t;
+    e->reentered = t->tries > 0;
+    if (e->reentered) e->arrival = 1;
+    transaction_plan_keys(t);
+    for (uint32_t i = 0; i < t->items && e->keys < KEYS_MAX; i++)
+        if (t->item[i].mode < LOCK_RECORD) (void)key_append(e, key_of(&t->item[i]));
+    MUTANT(MUTANT_ADMISSION_NONE) ? start(e) : place(e, false);
+}
+
+static enum txn_admission refusal_of(const struct queue_entry *e)
+{
+    for (uint32_t i = 0; i < e->keys; i++)
+        if (lacks_leader(e, &e->key[i])) return TXN_ADMIT_NO_LEADER;
+    bool stalled = e->queue && e->t->node->now - e->queue->progress_at > STALLED_AFTER;
+    return stalled ? TXN_ADMIT_LOCKED : TXN_ADMIT_OVERLOAD;
+}
+
+enum txn_admission txn_queue_admit(struct transaction *t)
+{
+    struct node *n = t->node;
+    if (!t->queued && (!t->r->client || t->r->command->awaits)) return TXN_ADMIT_START;
+    if (!t->queued) enter(t);
+    struct queue_entry *e = t->queued;
+    uint64_t refuse_at = t->began_at + n->config.txn_queue_ms * MS / REFUSAL_DELAY_DIVISOR;
+    switch (e->state) {
+    case ENTRY_WAITING: return n->now > t->deadline ? refusal_of(e) : TXN_ADMIT_WAIT;
+    case ENTRY_REFUSED:
+        if (n->now >= refuse_at) return refusal_of(e);
+        transaction_look_at(t, refuse_at);
+        return TXN_ADMIT_WAIT;
+    case ENTRY_READY:
+        /* Its age counts from here, or it would wound the running transactions of other nodes. */
+        if (e->arrival && !e->reentered) t->start = txn_age(n);
+        e->state = ENTRY_RUNNING;
+        e->check_at = n->now + blocked_after_ns(e);
+        break;
+    }
+    return TXN_ADMIT_START;
+}
+
+/* The most writers that wait for a key that e owns. */
+static uint32_t writers_behind(const struct queue_entry *e)
+{
+    uint32_t most = 0;
+    for (uint32_t i = 0; i < e->keys; i++) {
+        const struct key_queue *q = queue_of(e, &e->key[i]);
+        if (q && q->owner == e && q->writers > most) most = q->writers;
+    }
+    return most;
+}
+
+bool txn_queue_defer(struct transaction *t)
+{
+    struct queue_entry *e = t->queued;
+    struct queue_key best = {0};
+    bool contended = false;
+    if (!e || MUTANT(MUTANT_ADMISSION_DECLARED_ONLY)) return false;
+    for (uint32_t i = 0; i < t->items && e->keys < KEYS_MAX; i++) {
+        if (t->item[i].round != t->round || t->item[i].mode >= LOCK_RECORD) continue;
+        const struct queue_key *k = key_add(e, key_of(&t->item[i]));
+        if (k && busier(e, k, contended ? &best : NULL) == k) best = *k, contended = true;
+    }
+    /* The owner of a busier key keeps running, because that key already limits the load. */
+    if (!contended || e->deferrals == DEFERRALS_MAX ||
+        queue_of(e, &best)->writers < writers_behind(e)) {
+        own_free_keys(e);
+        return false;
+    }
+    e->deferrals++;
+    release_all(e, true);
+    wait_for(e, &best);
+    return true;
+}
+
+void txn_queue_move(struct transaction *from, struct transaction *to)
+{
+    to->queued = from->queued;
+    from->queued = NULL;
+    if (to->queued) to->queued->t = to;
+}
+
+bool txn_queue_is_waiting(const struct transaction *t)
+{
+    return t->queued && t->queued->state == ENTRY_WAITING;
+}
