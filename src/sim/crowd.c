@@ -34,13 +34,13 @@ static uint64_t dice_of(const struct sim *s)
 
 static bool takes_part(const struct sim *s)
 {
-    return dice_of(s) % 4 == 0;
+    return dice_of(s) % 8 == 0;
 }
 
 uint32_t crowd_queue_ms(const struct sim *s)
 {
     static const uint32_t ms[] = {0, 1, 5, 200};
-    return takes_part(s) ? ms[dice_of(s) / 4 % 4] : 0;
+    return takes_part(s) ? ms[dice_of(s) / 8 % 4] : 0;
 }
 
 static void put_script(struct caller *c, const char *first, const char *second, bool declared)
@@ -60,7 +60,7 @@ static bool ask(void *ctx, struct caller *c)
     struct squad *squad = ctx;
     struct crowd *crowd = squad->crowd;
     struct request_state *r = &squad->request[c->id];
-    uint64_t now = world_now(c->all->s->w);
+    uint64_t now = io_now(c->all->io);
     /* A slow cluster cannot serve the whole crowd, so a squad that was served makes room. */
     bool active = crowd->demands ? squad->demanded : now % BURST_EVERY <= BURST_LASTS;
     if (crowd->quiet || !active) {

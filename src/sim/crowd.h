@@ -1,4 +1,4 @@
-/* Overload on hot keys, in a quarter of the runs. Thirty clients arrive in bursts and increment the
+/* Overload on hot keys, in one run of eight. Thirty clients arrive in bursts and increment the
  * same two counters, by scripts with declared and undeclared keys and by EXEC, or read both.
  *
  * Checks: the counters are always equal, no acknowledged increment is missing, no refused one was
