@@ -4,6 +4,7 @@
 
 #include "node/call/call.h"
 #include "node/call/line.h"
+#include "node/call/timeout.h"
 #include "redis/gate.h"
 
 struct call_hooks {
@@ -277,30 +278,6 @@ void spread_narrow(struct request *child);
 /* Is it one of the groups that a command for all slots is sent to? */
 bool spread_counts(const struct group *g);
 void spread_child_done(struct request *parent, struct request *child);
-
-/* ---- timeout.c ---- */
-enum timeout_cause {
-    TIMEOUT_NO_LEADER,
-    TIMEOUT_LOCKED,
-    TIMEOUT_BUSY,
-    TIMEOUT_STORAGE,
-    TIMEOUT_LONG,
-    TIMEOUT_PIPELINE,
-    TIMEOUT_MOVING
-};
-enum timeout_cause request_timeout_cause(const struct request *r); /* r is WAITING */
-const char *timeout_text(enum timeout_cause cause);                /* an error reply; static */
-void timeout_count(struct node *n, enum timeout_cause cause);      /* one refusal, for INFO */
-#define TEXT_NO_LEADER                                                                             \
-    "CLUSTERDOWN no leader could be reached for the keys of this command within 10 s; nothing "    \
-    "was changed"
-/* For a request that its leader has, or has evaluated, when the deadline passes. */
-#define TEXT_SLOW_READ                                                                             \
-    "TRYAGAIN timed out after 10 s: the command is long-running, or its group is overloaded or "   \
-    "cut off; nothing was changed, send it again"
-#define TEXT_SLOW_WRITE                                                                            \
-    "UNKNOWN timed out after 10 s: the command is long-running, or its group is overloaded or "    \
-    "cut off; the write may or may not have been done"
 
 /* ---- wait.c ---- */
 struct request *request_wait_replicas(struct client *c, const struct command *cmd,
