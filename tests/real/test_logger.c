@@ -10,7 +10,7 @@
 TEST(a_line_has_utc_milliseconds_and_a_severity_in_any_time_zone)
 {
     struct buf out = {0};
-    setenv("TZ", "XXX-9", 1);
+    setenv("TZ", "JST-9", 1);
     tzset();
     logger_format(&out, LOG_FORMAT_TEXT, SOME_MS, LOG_LEVEL_WARN, "a");
     logger_format(&out, LOG_FORMAT_JSON, SOME_MS, LOG_LEVEL_ERROR, "b");

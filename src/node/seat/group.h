@@ -211,20 +211,6 @@ struct group {
     uint64_t load, load_before, load_rate; /* commands evaluated; a second ago; per second */
 };
 
-struct pin {
-    struct list link; /* group->pins */
-    struct group *group;
-    uint64_t cut, position, expires_at;
-    uint64_t listed_by; /* if group 0 has no row for the snapshot after this time, none will come */
-    uint16_t slot_lo, slot_hi;
-    int64_t now_ms; /* of the entry: what has expired is the same wherever it is read */
-    struct space_pin *state;
-    uint32_t readers;
-    bool dropped; /* goes with its last reader */
-    bool known;   /* there is a row: `in` is its list of transactions */
-    struct buf in;
-};
-
 /* The replica of its configuration that lives on the node; 0: none. */
 static inline uint16_t group_replica_on(const struct group *g, uint16_t node)
 {

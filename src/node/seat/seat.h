@@ -14,6 +14,7 @@
 #include "node/core/slice.h"
 #include "node/seat/group.h"
 #include "node/seat/lock_order.h"
+#include "node/seat/pin.h"
 
 struct timeline;
 
@@ -144,18 +145,6 @@ uint16_t group_node_of(const struct group *g, uint16_t replica);
 void group_meet(struct group *g, uint16_t replica, uint16_t node);
 /* The node that clients of a cluster are told of. */
 uint16_t group_master(const struct group *g);
-
-/* ---- pin.c ---- */
-/* A SNAP was applied here: the state as it is now is kept; or (ttl_ms 0) let go of. */
-void pin_snap(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms);
-void pins_look(struct group *g);                           /* those whose time is over */
-void pins_drop(struct group *g);                           /* all of them: the replica leaves */
-void pins_free(struct group *g);                           /* the node ends */
-struct pin *pin_find(const struct group *g, uint64_t cut); /* NULL: none */
-void pin_end(struct pin *p);
-/* Extends the pins of live snapshots and releases the others. `leases` is group 0's reply
- * (redis/cut.h, LEASES) to a request that was sent at `asked_at`, in the node's time. */
-void pins_apply_leases(struct group *g, struct bytes leases, uint64_t asked_at);
 
 /* ---- rebuild.c ---- */
 /* The state of the replica here is not to be relied on; why, in a few words ("its store cannot be
