@@ -76,13 +76,32 @@ static bool ask_another(struct client **c, struct node_request *q)
     return true;
 }
 
+/* Returns the id of a later node that has the same peer address as node `id`, or 0. Such a node has
+ * replaced it after a lost disk, and usually keeps its data in the same directory. */
+static int64_t successor_of(const struct overview *o, int64_t id)
+{
+    const struct overview_node *old = overview_node(o, id);
+    int64_t successor = 0;
+    for (size_t i = 0; old && old->peer[0] && i < o->node_count; i++)
+        if (o->node[i].id > id && strcmp(o->node[i].peer, old->peer) == 0)
+            successor = o->node[i].id;
+    return successor;
+}
+
 static int node_remove(struct client **c, const struct node_request *request)
 {
     struct node_request other = *request, *q = &other;
-    if (!ask_another(c, q)) return EXIT_FAILED;
+    struct overview o;
+    if (!ask_another(c, q) || !ask_overview(c, q->at, &o)) return EXIT_FAILED;
+    int64_t successor = successor_of(&o, q->id);
+    overview_free(&o);
     int status = q->wait ? ask_remove_and_wait(c, q->at, q->id)
                          : ask_done(*c, "SYNOD NODE REMOVE %lld", (long long)q->id);
-    if (status == EXIT_DONE)
+    if (status == EXIT_DONE && successor)
+        printf("node %lld is removed; node %lld has replaced it at the same address, so keep the "
+               "process and the data directory there\n",
+               (long long)q->id, (long long)successor);
+    else if (status == EXIT_DONE)
         printf("node %lld is removed; its process ends by itself, its data directory may go\n",
                (long long)q->id);
     return status;

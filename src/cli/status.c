@@ -292,7 +292,7 @@ static void print_summary(FILE *out, const struct overview *o)
             o->node_count - gone, gone ? " (without those that are gone)" : "", led, o->group_count,
             (long long)lag);
     if (moves) fprintf(out, ", %zu move%s under way", moves, moves == 1 ? "" : "s");
-    if (o->moves_max == 0) fprintf(out, ", all moves stopped (moves-max 0)");
+    if (o->moves_max == 0 && o->group_count) fprintf(out, ", all moves stopped (moves-max 0)");
     fputc('\n', out);
 }
 

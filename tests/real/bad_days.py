@@ -300,6 +300,9 @@ def strangers_at_the_peer_port_are_refused_and_change_nothing(env):
         for node in c.nodes:
             answer = peer_says(node, hello)
             expect(answer and b"this is cluster" in answer, "another cluster's HELLO was answered", answer)
+            for _ in range(10):
+                peer_says(node, hello)
+            expect(1 <= node.said().count("it is of another cluster") < 10, "every refusal was logged, or none")
             expect(hello[6:8] == b"\x01\x09", "type and version are where FORMAT.md has them", hello[:16])
             expect(peer_says(node, hello[:7] + b"\x01" + hello[8:]) == b"", "a frame of version 1 ends the connection")
             for _ in range(40):

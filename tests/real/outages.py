@@ -272,6 +272,37 @@ def the_advice_after_a_lost_disk_works(env):
     n.how = ["--join", re.search(r"start with --join (\S+)", n.said())[1]]
     n.start()
     until(60, "it joins as a new node", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
+    expect("is not one that this cluster could give you" not in n.said(), n.said())
+    removed = run([env.synod, "node", "remove", "3", "--wait", "--at", f"{n.host}:{n.port}"], check=True).stdout
+    expect("node 4 has replaced it" in removed and "may go" not in removed, "the new node uses the old one's directory:", removed)
+
+
+@long_scenario
+def a_node_that_cannot_join_names_the_cause(env):
+    c = env.cluster(log_mib=8, groups=1).up()
+    survivor, n, other = c.nodes
+    until(20, "the cluster map is written", lambda: survivor.status()["cluster"]["epoch"])
+    n.kill(), other.kill()
+    until(20, "group 0 has no leader", lambda: survivor.status()["cluster"]["state"] == "failing")
+    shutil.rmtree(n.dir)
+    n.how = ["--join", survivor.peer]
+    n.start()
+    until(40, "the log names group 0", lambda: "no node can join while group 0" in n.said())
+    status = run([env.synod, "status", "--at", f"{n.host}:{n.port}"])
+    expect(status.returncode == 1 and "state joining" in status.stdout and "moves-max" not in status.stdout, status.stdout)
+
+
+@scenario(backends=ONE)
+def a_node_logs_that_it_founds_a_cluster_of_its_own(env):
+    c = env.cluster(nodes=1, log_mib=8)
+    n = c.nodes[0]
+    n.how = []
+    n.start()
+    c.wait_ready()
+    terminate(n)
+    n.start()
+    c.wait_ready()
+    expect(n.said().count("founding a new cluster of one node") == 1, n.said())
 
 
 if __name__ == "__main__":

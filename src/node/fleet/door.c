@@ -58,12 +58,17 @@ struct proof *door_proof(const struct node *n, const struct io_conn *c)
     return &visitor_of(n, c)->proof;
 }
 
+bool door_may_warn(struct node *n)
+{
+    if (n->now < n->door.warn_at) return false;
+    n->door.warn_at = n->now + WARN_EVERY;
+    return true;
+}
+
 void door_refuse(struct node *n, struct io_conn *c)
 {
     wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_SECRET);
-    if (n->now < n->door.warn_at) return;
-    n->door.warn_at = n->now + WARN_EVERY;
-    node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET, c->peer);
+    if (door_may_warn(n)) node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET, c->peer);
 }
 
 void door_free(struct node *n)

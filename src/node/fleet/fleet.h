@@ -36,6 +36,9 @@ void door_prove(struct node *n, struct io_conn *c, struct proof *p, bool dials);
 void door_came(struct node *n, struct io_conn *c);
 struct proof *door_proof(const struct node *n, const struct io_conn *c); /* of one that is there */
 void door_refuse(struct node *n, struct io_conn *c);
+/* Returns true at most once in 10 s. A refused node dials again and again, so its refusal is logged
+ * only then. */
+bool door_may_warn(struct node *n);
 void door_left(struct node *n, const struct io_conn *c); /* it is a peer now, or gone */
 void door_free(struct node *n);
 

@@ -188,6 +188,10 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
                            : !identity_found(n, error, error_size))
             return false;
         n->identity.incarnation = n->config.age.counters;
+        if (!n->config.join && !n->config.found)
+            node_log(n, LOG_LEVEL_INFO,
+                     "founding a new cluster of one node, because the data directory is empty and "
+                     "neither --found nor --join was given");
         break;
     case IDENTITY_FOUND:
         if (!identity_agrees(n, error, error_size)) return false;

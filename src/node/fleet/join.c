@@ -224,6 +224,12 @@ static void asker_answered(void *ctx, struct outcome got)
                                                                     .cluster = n->identity.cluster,
                                                                     .rows = buf_bytes(&rows)});
         buf_deinit(&rows);
+    } else if (a->conn && bytes_begins(got.bytes, "CLUSTERDOWN")) {
+        wire_put_text(
+            io_conn_out(a->conn), WIRE_REFUSE,
+            "CLUSTERDOWN no node can join while group 0, which keeps the cluster map, "
+            "has no reachable leader; bring a majority of its nodes back, or use `synod group "
+            "recover` if their disks are lost");
     } else if (a->conn) {
         snprintf(text, sizeof text, "%.*s", (int)got.bytes.size, (const char *)got.bytes.data);
         wire_put_text(io_conn_out(a->conn), WIRE_REFUSE, text);

@@ -172,12 +172,19 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
                  "same --found list?",
                  (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
         wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
-        node_log(n, LOG_LEVEL_WARN,
-                 "refused %s: it is of another cluster (%016llx; this is %016llx)", c->peer,
-                 (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
+        if (door_may_warn(n))
+            node_log(n, LOG_LEVEL_WARN,
+                     "refused %s: it is of another cluster (%016llx; this is %016llx)", c->peer,
+                     (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
         return NULL;
     }
-    if (h->node == 0 || h->node > NODE_NODES_MAX || h->node == n->identity.node) {
+    if (h->node == n->identity.node) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE,
+                      "this node itself, or a copy of it, answers at that address; that is "
+                      "expected if this node has replaced that one");
+        return NULL;
+    }
+    if (h->node == 0 || h->node > NODE_NODES_MAX) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
                       "your node id is not one that this cluster could give you");
         return NULL;
