@@ -337,6 +337,30 @@ TEST(a_pop_that_waits_for_a_lock_is_cancelled_when_its_client_disconnects)
     cluster_deinit(&c);
 }
 
+/* The pop is read only after the end of the stream has been delivered. */
+TEST(a_pop_that_starts_after_its_client_has_disconnected_is_cancelled)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 0);
+    struct client *holder = client_open(&c, 0), *pusher = client_open(&c, 0);
+    for (uint32_t node = 0; node < 3; node++) {
+        struct client *w = client_open(&c, node);
+        client_says(holder, "BEGIN\r\nSET b 0", "+OK\r\n+OK\r\n");
+        client_says(pusher, "BEGIN\r\nRPUSH q x", "+OK\r\n:1\r\n");
+        client_say(w, "MSET b 1 {q}n 1\r\nBLPOP q 0");
+        cluster_run(&c, 20);
+        client_half_close(w);
+        cluster_run(&c, 20);
+        client_says(holder, "COMMIT", "+OK\r\n");
+        client_expect(w, "+OK\r\n");
+        cluster_run(&c, 300);
+        client_says(pusher, "COMMIT", "+OK\r\n");
+        expect_closed(w);
+        client_says(pusher, "LPOP q", "$1\r\nx\r\n");
+    }
+    cluster_deinit(&c);
+}
+
 TEST(a_half_closed_connection_is_answered_up_to_the_command_that_blocks)
 {
     struct cluster c;

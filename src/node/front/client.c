@@ -275,6 +275,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
         commands++;
         n->turn_commands++;
     }
+    if (conn->ended) block_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
     n->stats.net_in += done;
     io_conn_set_keep(conn, c->stranger                        ? 0
