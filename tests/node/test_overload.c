@@ -2,6 +2,7 @@
  * different groups. */
 #include "cluster.h"
 
+#include "base/hash.h"
 #include "ring/slot.h"
 
 #define OK "+OK\r\n"
@@ -103,6 +104,7 @@ static const struct workload workloads[] = {
      "0",
      1, true},
     {"MSET a 1 b 1", 1, false},
+    {"MSET a 1 {a}2 1 b 1 {b}2 1", 1, false},
     {"MULTI\r\nINCR a\r\nINCR b\r\nEXEC", 4, true}};
 
 struct load {
@@ -246,6 +248,46 @@ TEST(transactions_behind_a_held_lock_do_not_block_their_other_keys)
     cluster_run(&c, 10);
     assert_in_range(ms_to_answer(&c, 0, "MSET b 2 d 2"), 0, 1000);
     assert_in_range(ms_to_answer(&c, 0, "MSET c 2 d 2"), 0, 50);
+    cluster_deinit(&c);
+}
+
+/* The coordinator does not know which of the two keys in the group of `a` is locked. */
+TEST(a_transaction_behind_a_held_lock_does_not_block_its_free_keys_in_the_same_group)
+{
+    static const uint64_t pause_ms[] = {10, 1500}; /* before and after it is found to be blocked */
+    for (size_t i = 0; i < sizeof pause_ms / sizeof *pause_ms; i++) {
+        struct cluster c;
+        cluster_init(&c, 3, 4, 3);
+        (void)hold_key(&c, 1, "a");
+        (void)send_many(&c, 0, 20, "MSET a 1 {a}free 1 b 1");
+        cluster_run(&c, pause_ms[i]);
+        assert_in_range(ms_to_answer(&c, 0, "MSET {a}free 2 c 2"), 0, 1500);
+        cluster_run(&c, 2000);
+        assert_in_range(ms_to_answer(&c, 0, "MSET {a}free 3 c 3"), 0, 50);
+        assert_in_range(info_sum(&c, "transaction_queue_length"), 18, 19);
+        cluster_deinit(&c);
+    }
+}
+
+/* In a key of 32 bytes with this prefix, hash64 ignores the next eight bytes. */
+#define KEY_WITH_FIXED_HASH(tag) "\xb8\xfe\x6c\x39\x23\xa4\x4b\xbe{" tag "}_____0123456789abcdef"
+
+TEST(keys_with_equal_hashes_may_be_in_groups_with_and_without_a_leader)
+{
+    const char *available = KEY_WITH_FIXED_HASH("a"), *lost = KEY_WITH_FIXED_HASH("c");
+    struct cluster c;
+    assert_int_equal(hash64(bytes_str(available), 0), hash64(bytes_str(lost), 0));
+    cluster_init(&c, 4, 4, 1);
+    uint32_t node = cluster_leader(&c, group_of("a"));
+    cluster_kill(&c, cluster_leader(&c, group_of("c")));
+    cluster_run(&c, 3000);
+    struct client *holder = hold_key(&c, node, available), *k = client_open(&c, node);
+    client_say(k, "MSET %s 1 b 1", available);
+    cluster_run(&c, 10);
+    client_say(client_open(&c, node), "MSET %s 1 d 1", lost);
+    cluster_run(&c, 10);
+    client_says(holder, "COMMIT", OK);
+    client_expect(k, OK);
     cluster_deinit(&c);
 }
 

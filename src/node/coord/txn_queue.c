@@ -11,6 +11,7 @@
 #define RUN_TIME_MAX   (3000 * MS)
 #define RUN_TIME_TURNS 8u          /* ... plus this many service times */
 #define BLOCKED_AFTER  (250 * MS)  /* of waiting for a lock */
+#define PASS_ON_AFTER  (1000 * MS) /* without progress: a key that may be free changes owner */
 #define STALLED_AFTER  (3000 * MS) /* without progress: the cause is a lock, not the load */
 /* A refusal is sent no sooner than this fraction of the longest wait after the request arrived.
  * Clients that retry at once would otherwise spend the node's CPU on refusals. */
@@ -28,6 +29,7 @@ struct key_queue {
     struct list waiting;  /* by arrival */
     uint32_t writers;     /* in `waiting` */
     bool blocked;         /* a running transaction has waited BLOCKED_AFTER for the key's group */
+    bool passed_on;       /* by suspect_key, since progress_at */
     uint64_t progress_at; /* when an owner last finished in time */
     uint64_t service_ns;  /* how long an owner keeps the key, on average */
     uint64_t last_ns;     /* the same for the last owner */
@@ -63,9 +65,11 @@ static struct key_queue *queue_of(const struct queue_entry *e, const struct queu
     return map_get(&queues_of(e)->keys, k->hash);
 }
 
+/* The hash includes the slot, because hand_over needs all keys of a FIFO to be in one group. */
 static struct queue_key key_of(const struct item *item)
 {
-    return (struct queue_key){hash64(item->key, 0), slot_of(item->key),
+    uint16_t slot = slot_of(item->key);
+    return (struct queue_key){hash64(item->key, 0) * SLOT_COUNT + slot, slot,
                               item->mode == LOCK_EXCLUSIVE};
 }
 
@@ -223,6 +227,7 @@ static void note_progress(struct key_queue *q, uint64_t now)
     q->service_ns = (q->service_ns * (SMOOTHING - 1) + (took < most ? took : most)) / SMOOTHING;
     q->last_ns = took;
     q->progress_at = now;
+    q->passed_on = false;
 }
 
 static bool would_miss_deadline(const struct queue_entry *e, const struct key_queue *q)
@@ -295,10 +300,45 @@ void txn_queue_leave(struct transaction *t)
     t->queued = NULL;
 }
 
+/* Returns t->parts if the transaction has no part in the key's group. */
+static uint32_t part_of(const struct transaction *t, const struct queue_key *k)
+{
+    return transaction_part_of(t, t->node->slot_group[k->slot]);
+}
+
 static bool awaits_lock(const struct transaction *t, const struct queue_key *k)
 {
-    uint32_t part = transaction_part_of(t, t->node->slot_group[k->slot]);
+    uint32_t part = part_of(t, k);
     return part < t->parts && t->state[part].open;
+}
+
+/* The key may be free, because another key of its group may be the locked one. The owner passes it
+ * on so that the next waiter finds out, but only once, or the FIFO would not limit the load. */
+static void suspect_key(struct queue_entry *e, const struct queue_key *k)
+{
+    struct key_queue *q = queue_of(e, k);
+    if (!q || q->owner != e) return;
+    q->blocked = true;
+    if (q->passed_on || e->t->node->now - q->progress_at < PASS_ON_AFTER) return;
+    q->passed_on = true;
+    release(e, k, false);
+}
+
+/* Marks the keys in the groups whose locks the transaction is waiting for. */
+static void mark_blocked(struct queue_entry *e)
+{
+    const struct transaction *t = e->t;
+    uint32_t *keys_in = mem_zalloc((t->parts + 1) * sizeof *keys_in);
+    for (uint32_t i = 0; i < e->keys; i++) keys_in[part_of(t, &e->key[i])]++;
+    for (uint32_t i = 0; i < e->keys; i++) {
+        const struct queue_key *k = &e->key[i];
+        if (!awaits_lock(t, k)) continue;
+        if (keys_in[part_of(t, k)] > 1 && !lacks_leader(e, k))
+            suspect_key(e, k);
+        else
+            (queue_of(e, k) ? queue_of(e, k) : own(e, k))->blocked = true;
+    }
+    mem_free(keys_in);
 }
 
 /* Where commits are slow, a long wait for a lock is normal. */
@@ -321,10 +361,7 @@ void txn_queue_check_blocked(struct transaction *t)
     transaction_look_at(t, e->check_at);
     if (!due || !t->begun || t->machine.phase != TXN_LOCKING) return;
     for (uint32_t i = 0; i < e->keys; i++) writes |= e->key[i].writes;
-    for (uint32_t i = 0; i < e->keys && writes; i++) {
-        const struct queue_key *k = &e->key[i];
-        if (awaits_lock(t, k)) (queue_of(e, k) ? queue_of(e, k) : own(e, k))->blocked = true;
-    }
+    if (writes) mark_blocked(e);
     for (uint32_t i = 0; i < e->keys; i++)
         if (!awaits_lock(t, &e->key[i])) release(e, &e->key[i], false);
 }
