@@ -71,6 +71,31 @@ TEST(all_that_a_stopping_node_has_done_it_has_answered)
     }
 }
 
+/* With slow disks the queue holds more work than the node may finish before it stops. */
+static void stop_with_long_queue(uint64_t write_ms)
+{
+    enum { CLIENTS = 60 };
+    struct cluster c;
+    char next[32];
+    int answered = 0;
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t n = 0; n < c.nodes; n++) world_disk(c.w, n)->write_ns = write_ms * MILLISECOND;
+    for (int i = 0; i < CLIENTS; i++)
+        client_say(client_open(&c, 0), "MULTI\r\nINCR a\r\nINCR b\r\nEXEC");
+    cluster_run(&c, 100);
+    stop_node(&c, 0, NULL);
+    for (int i = 0; i < CLIENTS; i++) answered += has(&c.client[i], "*:*");
+    assert_in_range(answered, 1, CLIENTS - 1);
+    snprintf(next, sizeof next, ":%d\r\n", answered + 1);
+    client_says(client_open(&c, 1), "INCR a", next);
+    cluster_deinit(&c);
+}
+
+TEST(a_stopping_node_starts_no_queued_transaction_that_it_cannot_answer)
+{
+    for (uint64_t write_ms = 40; write_ms < 48; write_ms++) stop_with_long_queue(write_ms);
+}
+
 TEST(doubt_about_a_script_or_exec_closes_the_connection_and_about_others_is_said)
 {
     struct cluster c;

@@ -53,6 +53,8 @@ void txn_run(struct node *n, const struct call *c);
 void txn_take_over(struct request *r);
 /* Those whose scripts wait end, and nothing of them is done. Returns how many. */
 uint32_t txn_kill_scripts(struct node *n);
+/* Returns true if the request waits for contended keys (txn_queue.h) and has not been executed. */
+bool txn_is_queued(const struct request *r);
 void txn_free_all(struct node *n);
 
 /* ---- txn_forget.c ---- */

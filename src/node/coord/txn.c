@@ -648,6 +648,11 @@ void txn_take_over(struct request *r)
     begin_with(r, traced);
 }
 
+bool txn_is_queued(const struct request *r)
+{
+    return r->keeper && txn_queue_is_waiting(LIST_OF(r->keeper, struct transaction, look));
+}
+
 uint32_t txn_kill_scripts(struct node *n)
 {
     uint32_t killed = 0;

@@ -6,7 +6,8 @@
 
 #define MOVE_SECONDS  2 /* that clients, and leaderships, have to go elsewhere */
 #define FINISH_WITHIN (2000 * MS)
-#define QUIET_FOR     (50 * MS) /* no peer has asked: all know that it leads nothing */
+#define START_WITHIN  (1000 * MS) /* a queued transaction needs the rest to finish */
+#define QUIET_FOR     (50 * MS)   /* no peer has asked: all know that it leads nothing */
 
 static void maint_notifications(struct local *l)
 {
@@ -83,13 +84,21 @@ static bool hands_over(struct node *n)
     return any;
 }
 
+/* Returns true if the client only waits for something that will not be executed any more. */
+static bool waits_in_vain(const struct client *c)
+{
+    const struct request *r = client_first_request(c);
+    bool too_late = c->node->now > c->node->leave.since + START_WITHIN;
+    return block_waits(r) || (too_late && r && c->answer_count == 1 && txn_is_queued(r));
+}
+
 static void close_clients(struct node *n)
 {
     for (struct list *l = n->clients.next, *next; l != &n->clients; l = next) {
         struct client *c = LIST_OF(l, struct client, link);
         next = l->next;
         c->closing = true;
-        block_waits(client_first_request(c)) ? client_hang_up(c, true) : client_release(c);
+        waits_in_vain(c) ? client_hang_up(c, true) : client_release(c);
     }
 }
 
