@@ -58,11 +58,6 @@ static void transaction_free(struct transaction *t)
     mem_free(t);
 }
 
-void transaction_look_at(struct transaction *t, uint64_t at)
-{
-    alarm_set(&t->node->alarms, &t->look, at);
-}
-
 void transaction_take(struct transaction *t, struct request *r)
 {
     t->r = r;

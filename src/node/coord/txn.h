@@ -160,7 +160,10 @@ void transaction_answer(struct transaction *t);
 void transaction_read(struct transaction *t, uint32_t part, struct bytes lo, struct bytes hi,
                       call_done *done);
 /* It is looked at then, at the latest. */
-void transaction_look_at(struct transaction *t, uint64_t at);
+static inline void transaction_look_at(struct transaction *t, uint64_t at)
+{
+    alarm_set(&t->node->alarms, &t->look, at);
+}
 /* It carries this request out from now on. */
 void transaction_take(struct transaction *t, struct request *r);
 /* Must its request wait for others of its client? */
