@@ -154,6 +154,30 @@ bool user_may_use(const struct user *u, const struct command *c, unsigned need, 
     return false;
 }
 
+struct write_search {
+    const struct user *user;
+    bool found;
+};
+
+static void search_write_command(void *ctx, const struct command *c)
+{
+    struct write_search *search = ctx;
+    const struct user *u = search->user;
+    if (search->found) return;
+    (void)command_children(c, search_write_command, search);
+    if (!(c->flags & CMD_WRITE) || c->flags & CMD_SCRIPT || !c->first) return;
+    size_t index = command_index(c);
+    for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++)
+        search->found |= s->commands[index / 64] >> index % 64 & 1;
+}
+
+bool user_has_write_command(const struct user *u)
+{
+    struct write_search search = {u, .found = !u || u->almighty};
+    if (!search.found) (void)command_children(NULL, search_write_command, &search);
+    return search.found;
+}
+
 bool user_same_rights(const struct user *a, const struct user *b)
 {
     bool same = a->selectors == b->selectors;

@@ -106,6 +106,9 @@ bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
 enum user_keys { USER_KEY, USER_BEGINS, USER_MATCHES };
 bool user_may_use(const struct user *u, const struct command *c, unsigned need, struct bytes text,
                   enum user_keys how);
+/* Returns true if the user may run any command that changes a named key. EVAL and FCALL do not
+ * count, because they change keys only through other commands. u NULL: anybody. */
+bool user_has_write_command(const struct user *u);
 bool user_same_rights(const struct user *a, const struct user *b);
 bool user_may_listen(const struct user *u, struct bytes name, bool pattern);
 /* Appends "User u has no permissions to ...". */

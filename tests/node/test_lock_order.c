@@ -162,6 +162,20 @@ TEST(a_writer_aborts_an_idle_reader_which_can_neither_read_on_nor_commit)
     cluster_deinit(&c);
 }
 
+TEST(the_script_of_a_user_without_write_commands_counts_as_a_read)
+{
+    struct cluster c;
+    struct client *writer = start(&c), *reader = client_open(&c, 1);
+    client_says(writer, "ACL SETUSER viewer on >secret ~* +@all -@write", OK);
+    cluster_run(&c, 500);
+    client_says(reader, "AUTH viewer secret", OK);
+    client_says(reader, "BEGIN TIMEOUT 3600000", OK);
+    client_says(reader, "EVAL \"return 1\" 1 a", ":1\r\n");
+    says_within(writer, "SET a 2", OK, 1200);
+    says_aborted(reader, "COMMIT");
+    cluster_deinit(&c);
+}
+
 TEST(the_sources_of_a_writing_command_count_as_read)
 {
     static const char *const reads_of_a[][2] = {{"COPY a b REPLACE", ":1\r\n"},

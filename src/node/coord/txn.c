@@ -241,6 +241,14 @@ void transaction_read(struct transaction *t, uint32_t i, struct bytes lo, struct
     buf_deinit(&b);
 }
 
+/* Otherwise a user who cannot write could block writers with the declared keys of an EVAL. */
+static bool command_may_write(const struct transaction *t)
+{
+    const struct request *r = t->r;
+    return r->writes && (!(r->command->flags & CMD_SCRIPT) ||
+                         user_has_write_command(users_holder(t->node->access.users, r->ticket)));
+}
+
 static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
 {
     struct part *p = &t->part[i];
@@ -248,7 +256,7 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
     struct bytes watches = buf_bytes(&p->watches);
     buf_u64(&start, t->start);
     if (t->view && t->r && node_level(t->node) >= TXN_COMMAND_LEVEL)
-        buf_u8(&start, t->r->writes ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
+        buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
     if (walk_is_page(buf_bytes(&p->lo))) locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
