@@ -49,11 +49,11 @@ def with_http(c):
 class Prometheus:
     """Scrapes the nodes every second and evaluates the shipped expressions. Only their waiting times and ranges are shortened."""
 
-    def __init__(self, env, nodes):
+    def __init__(self, env, nodes, edit=lambda rules: rules):
         tool("prometheus")
         self.address = f"127.0.0.1:{free_ports(1)}"
         rules, config = pathlib.Path(env.dir, "alerts.yml"), pathlib.Path(env.dir, "prometheus.yml")
-        rules.write_text(re.sub(r"\[\d+[mhd]\]", "[20s]", re.sub(r"for: [1-9]\w+", "for: 3s", ALERTS.read_text())))
+        rules.write_text(re.sub(r"\[\d+[mhd]\]", "[20s]", re.sub(r"for: [1-9]\w+", "for: 3s", edit(ALERTS.read_text()))))
         config.write_text(json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(rules)],
                                       "scrape_configs": [{"job_name": "synod", "static_configs": [{"targets": [http_address(n) for n in nodes]}]}]}))
         process = subprocess.Popen(["prometheus", f"--config.file={config}", f"--storage.tsdb.path={env.dir}/tsdb", f"--web.listen-address={self.address}"],
@@ -231,6 +231,28 @@ def the_alerts_about_security_replicas_and_memory_fire(env):
     for k in unread:
         k.close()
     prometheus.expect_fires("SynodReplicaDamaged", lambda: n.do("SYNOD", "REBUILD", 1))  # there is no peer to rebuild it from
+
+
+@long_scenario
+def the_alert_about_a_contained_assertion_fires(env):
+    n = with_http(env.cluster(nodes=1, log_mib=8)).nodes[0]
+    n.prefix = ["env", "-u", "SYNOD_FATAL_ASSERTIONS"]
+    n.start("--command-fault", "assert:strlen").cluster.wait_ready()
+    Prometheus(env, [n]).expect_fires("SynodInternalError", lambda: n.do("STRLEN", "a"))
+
+
+@long_scenario
+def the_alert_about_ids_fires_when_replicas_move(env):
+    """Half of the replica ids would take hours, so the threshold is lowered to just above the ids that three founders use."""
+    c = env.cluster(groups=1, spares=1, log_mib=8)
+    newcomer = c.newcomer(via=c.nodes[0])
+    members = with_http(c).others(newcomer)
+    for n in members:
+        n.start()
+    c.wait_ready(members)
+    prometheus = Prometheus(env, members, lambda rules: rules.replace("ids_used_ratio) > 0.5", f"ids_used_ratio) > {4.5 / 65279}"))
+    c.joined(newcomer.start())
+    prometheus.expect_fires("SynodIdsRunningOut", lambda: until(30, "the move starts", lambda: c.ask("SYNOD", "GROUP", "MOVE", 0, 3, 4) == b"OK"))
 
 
 @long_scenario
