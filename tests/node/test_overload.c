@@ -384,4 +384,46 @@ TEST(a_stalled_disk_is_not_reported_as_a_lost_leader)
     cluster_deinit(&c);
 }
 
+/* Giving up would leave the outcome unknown, and the keys locked until recovery. */
+TEST(a_commit_that_begins_just_before_the_deadline_is_finished)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 2000);
+    struct client *holder = hold_key(&c, 0, "a"), *late = client_open(&c, 1);
+    client_say(late, "MSET a 1 b 1");
+    cluster_run(&c, 9950);
+    set_disk_ms(&c, 100);
+    client_says(holder, "ROLLBACK", OK);
+    client_expect(late, OK);
+    cluster_deinit(&c);
+}
+
+/* Otherwise clients that time out and reconnect would leave the node only useless work. */
+TEST(a_request_that_waited_long_in_the_queue_is_dropped_if_its_client_has_left)
+{
+    enum { CLIENTS = 20 };
+    struct cluster c;
+    struct client *impatient[CLIENTS];
+    cluster_init(&c, 3, 4, 3);
+    struct client *holder = hold_key(&c, 0, "a");
+    struct client *first = client_open(&c, 1), *last = client_open(&c, 1);
+    client_say(first, "%s", workloads[0].request);
+    for (uint32_t i = 0; i < CLIENTS; i++) {
+        cluster_run(&c, 5);
+        client_say(impatient[i] = client_open(&c, 1), "%s", workloads[0].request);
+    }
+    cluster_run(&c, 5);
+    client_say(last, "%s", workloads[0].request);
+    cluster_run(&c, 1500);
+    for (uint32_t i = 0; i < CLIENTS; i++) client_half_close(impatient[i]);
+    cluster_run(&c, 50);
+
+    client_says(holder, "COMMIT", OK);
+    client_expect(first, ":1\r\n");
+    client_expect(last, ":2\r\n");
+    expect_error(impatient[0], "-TRYAGAIN overloaded");
+    cluster_deinit(&c);
+}
+
 TEST_MAIN

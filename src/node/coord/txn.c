@@ -19,6 +19,10 @@
 #define LOCK_ITEMS                                                                                 \
     1000 /* that are asked for at once: the leader locks and reads them in one turn */
 
+/* Giving up after PREPARE leaves the outcome unknown and the keys locked until recovery, so a
+ * commit gets this long even if it begins just before the deadline. */
+#define COMMIT_TIME_MIN (2000 * MS)
+
 #define TEXT_TXN_LOCKED                                                                            \
     "TXNABORT keys of this transaction were locked by others, or their leaders changed, for 10 "   \
     "s; nothing was changed, send it again"
@@ -294,6 +298,8 @@ static void send_part(struct transaction *t, uint32_t i)
     struct bytes d = buf_bytes(&id);
     buf_u64(&number, p->token);
     transaction_stall_asked(t, i);
+    if (p->asked == TXN_FX_PREPARE && !t->commit_until)
+        t->commit_until = t->node->now + COMMIT_TIME_MIN;
     switch (p->asked) {
     case TXN_FX_LOCK: send_lock(t, i, d); break;
     case TXN_FX_HOLDS: send(t, i, "synod|holds", (struct bytes[]){d, buf_bytes(&number)}, 2); break;
@@ -595,7 +601,8 @@ static void look(struct alarm *a)
     if (t->trace) txn_trace_look(t);
     /* Who hung up before anything was prepared will not hear of it: others may have the keys. */
     bool early = t->machine.phase <= TXN_HOLDING;
-    bool late = n->now > t->deadline || (t->wait_until && n->now > t->wait_until) ||
+    uint64_t deadline = t->commit_until > t->deadline ? t->commit_until : t->deadline;
+    bool late = n->now > deadline || (t->wait_until && n->now > t->wait_until) ||
                 (early && t->r && t->r->gone);
     if (!t->begun) {
         if (n->now >= t->begin_at && !transaction_follows(t)) begin_if_admitted(t);
@@ -608,8 +615,7 @@ static void look(struct alarm *a)
     }
     txn_queue_check_blocked(t);
     transaction_stall_look(t);
-    const uint64_t times[] = {t->begin_at, t->again_at, t->deadline + 1, t->wait_until + 1,
-                              t->ask_at};
+    const uint64_t times[] = {t->begin_at, t->again_at, deadline + 1, t->wait_until + 1, t->ask_at};
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)
         if (times[i] > n->now) transaction_look_at(t, times[i]);
     transaction_end_if_over(t);

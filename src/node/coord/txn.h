@@ -55,6 +55,7 @@ struct transaction {
     struct request *r; /* NULL: it was answered, or another try has it */
     struct txn_id id;
     uint64_t start, began_at, tried_at, deadline, begin_at, again_at;
+    uint64_t commit_until; /* ns: once PREPARE is sent, the deadline is no earlier than this */
     uint32_t tries, open, fetches; /* open: asks that were not answered */
     bool begun, over, retries, unwatched, free_of_room;
     bool nil;                   /* a request with a token, whose EXEC is nil unless it was done */

@@ -3,16 +3,17 @@
 #include "base/mem.h"
 #include "node/coord/txn.h"
 
-#define KEYS_MAX       1024u /* per transaction; further keys are not queued for */
-#define DEFERRALS_MAX  3u    /* restarts of one request for undeclared keys */
-#define SMOOTHING      32    /* samples in the moving average of service_ns */
-#define OUTLIER_FACTOR 4u
-#define RUN_TIME_MIN   (50 * MS) /* a transaction starts only with this much time left, */
-#define RUN_TIME_MAX   (3000 * MS)
-#define RUN_TIME_TURNS 8u          /* ... plus this many service times */
-#define BLOCKED_AFTER  (250 * MS)  /* of waiting for a lock */
-#define PASS_ON_AFTER  (1000 * MS) /* without progress: a key that may be free changes owner */
-#define STALLED_AFTER  (3000 * MS) /* without progress: the cause is a lock, not the load */
+#define KEYS_MAX        1024u /* per transaction; further keys are not queued for */
+#define DEFERRALS_MAX   3u    /* restarts of one request for undeclared keys */
+#define SMOOTHING       32    /* samples in the moving average of service_ns */
+#define OUTLIER_FACTOR  4u
+#define RUN_TIME_MIN    (50 * MS) /* a transaction starts only with this much time left, */
+#define RUN_TIME_MAX    (3000 * MS)
+#define RUN_TIME_TURNS  8u          /* ... plus this many service times */
+#define BLOCKED_AFTER   (250 * MS)  /* of waiting for a lock */
+#define PASS_ON_AFTER   (1000 * MS) /* without progress: a key that may be free changes owner */
+#define STALLED_AFTER   (3000 * MS) /* without progress: the cause is a lock, not the load */
+#define ABANDONED_AFTER (1000 * MS) /* in the queue: a closed connection is a client's timeout */
 /* A refusal is sent no sooner than this fraction of the longest wait after the request arrived.
  * Clients that retry at once would otherwise spend the node's CPU on refusals. */
 #define REFUSAL_DELAY_DIVISOR 3u
@@ -388,6 +389,15 @@ static enum txn_admission refusal_of(const struct queue_entry *e)
     return stalled ? TXN_ADMIT_LOCKED : TXN_ADMIT_OVERLOAD;
 }
 
+/* Serving clients that have timed out would take all capacity from those that still wait. A client
+ * that has only half-closed its connection receives the refusal. */
+static bool is_abandoned(const struct transaction *t)
+{
+    const struct client *c = t->r->client;
+    return t->queued->arrival && c && c->conn->ended &&
+           t->node->now - t->began_at > ABANDONED_AFTER;
+}
+
 enum txn_admission txn_queue_admit(struct transaction *t)
 {
     struct node *n = t->node;
@@ -402,6 +412,7 @@ enum txn_admission txn_queue_admit(struct transaction *t)
         transaction_look_at(t, refuse_at);
         return TXN_ADMIT_WAIT;
     case ENTRY_READY:
+        if (is_abandoned(t)) return TXN_ADMIT_OVERLOAD;
         /* Its age counts from here, or it would wound the running transactions of other nodes. */
         if (e->arrival && !e->reentered) t->start = txn_age(n);
         e->state = ENTRY_RUNNING;
