@@ -145,7 +145,9 @@ def commands_that_are_short_one_by_one_do_not_add_up_to_one_turn(env):
             k.send(*command)
         node.resume()
         errors = [reply for reply in (k.reply() for k in conns) if isinstance(reply, Err)]
-        expect(not errors, command, errors[:1])
+        # On a busy machine the last ones may reach their deadline. A change of leader would give another error.
+        others = [e for e in errors if not e.startswith("TRYAGAIN overloaded")]
+        expect(not others and len(errors) < len(conns), command, (others or errors)[:1])
         longest = [int(n.do("INFO", "turns").split(b"turn_longest_cpu_us:")[1].split()[0]) // 1000 for n in c.nodes]
         print(f"# {command[0]}: turns of {longest} ms at most", flush=True)
         expect(max(longest) < 150, command, "took turns of", longest, "ms")

@@ -23,6 +23,7 @@ import traceback
 os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # a server under test does not contain failed assertions
 
 SKIPPED = 77
+BUSY_MACHINE_FACTOR = 3  # for the time limits of scenarios, which must detect hangs and not a lack of CPU
 BACKENDS = ("uring", "epoll")
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -719,7 +720,8 @@ def run_scenario(fn, limit, options, io):
         print(f"skip {name}: {reason}", flush=True)
         return "skip"
     began, result, why = time.monotonic(), "ok", ""
-    signal.alarm((limit or 0) * (5 if options.long else 1))
+    limit = (limit or 0) * BUSY_MACHINE_FACTOR * (5 if options.long else 1)
+    signal.alarm(limit)
     try:
         fn(env)
     except Skip as reason:

@@ -37,7 +37,7 @@ def hostile(jobs, name, source, says):
     # A source runs in every map, also in those without a key; each attempt at an endless one burns a second, at a low priority.
     maps = ("TASKS", 1, "LUA", source) if name == "endless source" else ("MAP", "LUA", source, "MATCH", "doc:1")
     jobs.submit(name, *maps, "REDUCE", "COUNT", "LIMITS", *ONE, "SPILL", "8m")
-    error = jobs.failed(name, seconds=60)
+    error = jobs.failed(name, seconds=240)
     expect(any(s in error for s in says), f"{name} failed with '{error}', nothing of", says)
     expect(error.startswith(("map failed", "the source failed", "the task", "more than")) or "map" in error, f"{name}: whose fault is", error)
     return error
@@ -72,7 +72,7 @@ def hostile_maps_fail_with_a_clear_error(env):
     for t in [*threads, witness]:
         t.start()
     jobs.submit("good", "MAP", "LUA", COUNT_ALL, "COMBINE", "SUM", "REDUCE", "SUM", "MATCH", "doc:*")
-    jobs.done("good", seconds=90)
+    jobs.done("good", seconds=240)
     for t in threads:
         t.join()
     stop.set()

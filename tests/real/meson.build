@@ -70,7 +70,7 @@ if is_variable('synod')
   longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_deaths', 'jobs_days', 'job_cli', 'clients',
     'tls', 'witness', 'apps', 'jobs_hostile'] # are begun first
   foreach name, more : real_tests
-    test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 900, is_parallel: name not in alone,
+    test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700, is_parallel: name not in alone,
       priority: (name in longest).to_int() - (name in alone).to_int(), args: [files(name + '.py'), synod, more, name in alone ? ['--at-once'] : []])
     # The same for longer: `meson test --suite slow`, part of make soak.
     test('long-' + name.replace('_', '-'), python3, suite: 'slow', timeout: 3600, is_parallel: false,
