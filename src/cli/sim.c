@@ -13,6 +13,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -121,7 +122,8 @@ static void job_body(const struct settings *s, uint64_t seed, uint64_t end, uint
 {
     for (; seed < end; seed += stride) {
         struct sim_result r;
-        alarm(SEED_SECONDS);
+        /* CPU time, because a simulated run never waits and may get little of a busy machine. */
+        setitimer(ITIMER_PROF, &(struct itimerval){.it_value.tv_sec = SEED_SECONDS}, NULL);
         seed_run(s, seed, &r);
         if (write(fd, &r, sizeof r) != (ssize_t)sizeof r) break;
     }
@@ -170,7 +172,7 @@ static bool job_ended(struct job *j, uint64_t end, struct sim_result *r)
     r->class = SIM_ASSERTED;
     if (WIFSIGNALED(status))
         snprintf(r->why, sizeof r->why, "%s (signal %d; its last words are above)",
-                 WTERMSIG(status) == SIGALRM ? "hung" : "crashed", WTERMSIG(status));
+                 WTERMSIG(status) == SIGPROF ? "hung" : "crashed", WTERMSIG(status));
     else
         snprintf(r->why, sizeof r->why, "exited with %d", WEXITSTATUS(status));
     return true;
