@@ -7,12 +7,8 @@ cli_sources = files('options.c', 'client.c', 'process.c', 'cluster.c', 'cluster_
 cli_main = files('main.c', 'cluster_cmd.c', 'server_cmd.c', 'serve.c', 'bugs.c', 'guard.c', 'aside.c', 'demo.c', 'demo_kill.c', 'demo_ring.c', 'demo_bank.c', 'demo_check.c', 'demo_jobs.c', 'demo_script.c', 'demo_types.c', 'demo_queue.c', 'demo_dask.c', 'bench.c',
   'node_cmd.c', 'group_cmd.c', 'recover_cmd.c', 'job_cmd.c', 'job_run.c', 'dump_reader.c', 'importer.c', 'import_cmd.c', 'dump_file.c', 'exporter.c', 'export_cmd.c')
 cli_args = ['-DSYNOD_DATADIR="@0@"'.format(get_option('prefix') / get_option('datadir') / 'synod')]
-foreach command : ['explain', 'log', 'sim']
-  if fs.exists(command + '.c') and (command != 'sim' or is_variable('sim_dep'))
-    cli_main += files(command + '.c')
-    cli_args += '-DWITH_' + command.to_upper()
-  endif
-endforeach
+cli_main += files('explain.c', 'log.c', 'sim.c')
+cli_args += ['-DWITH_EXPLAIN', '-DWITH_LOG', '-DWITH_SIM']
 
 cli_deps = [base_dep, jansson, ssl, crypto]
 foreach name : ['paxos_dep', 'ring_dep', 'store_dep', 'log_dep', 'shard_dep', 'redis_dep', 'node_dep', 'host_dep', 'sim_dep', 'worker_dep', 'rdb_dep']

@@ -1,25 +1,37 @@
-# Rooms, each using only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
-node_rooms = {
-  'wire': ['bulk', 'identity', 'proof', 'value', 'wire'],
-  'core': ['budget', 'clock', 'core', 'group_log', 'peer', 'slice'],
-  'seat': ['agree', 'cut_leader', 'era', 'expire', 'group', 'keep', 'keys', 'life', 'lock_order', 'members', 'pin', 'rebuild',
-    'run', 'sample', 'trace', 'txn_leader', 'txn_replica'],
-  'hall': ['check', 'flush', 'hall', 'scrub', 'shadow'],
-  'call': ['ahead', 'away', 'call', 'last_reply', 'line', 'park', 'request', 'room', 'route', 'spread', 'timeout', 'wait'],
-  'coord': ['cut', 'lease', 'read_ahead', 'session', 'stream', 'txn', 'txn_away', 'txn_copy', 'txn_eval', 'txn_forget', 'txn_list', 'txn_plan', 'txn_queue', 'txn_recover',
-    'txn_stall', 'txn_status', 'txn_trace'],
-  'fleet': ['availability', 'door', 'driver', 'found', 'health', 'join', 'map_log', 'merge', 'past', 'peers', 'reconcile', 'recover', 'replica', 'ring', 'transfer'],
-  'work': ['job_check', 'job_effects', 'job_fetch', 'job_gather', 'job_output', 'job_owner', 'job_ranges', 'job_stage',
-    'job_step', 'job_task', 'job_wire'],
-  'front': ['acl', 'audit', 'auth', 'block', 'census', 'client', 'client_admin', 'cluster', 'connection', 'decree', 'dispatch', 'http', 'info', 'job_command', 'leave', 'local', 'metrics', 'multi', 'once', 'post', 'pubsub', 'restore',
-    'script', 'send', 'settings', 'snapshot', 'status', 'topics', 'track', 'track_command', 'usage'],
-}
-node_sources = ['node.c', 'turn.c']
-foreach room, names : node_rooms
-  foreach name : names
-    node_sources += room / name + '.c'
-  endforeach
-endforeach
+# The folders are layers. Each uses only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
+node_sources = files(
+  'wire/bulk.c', 'wire/identity.c', 'wire/proof.c', 'wire/value.c', 'wire/wire.c',
+  'core/budget.c', 'core/clock.c', 'core/core.c', 'core/group_log.c', 'core/peer.c',
+  'core/slice.c',
+  'seat/agree.c', 'seat/cut_leader.c', 'seat/era.c', 'seat/expire.c', 'seat/group.c',
+  'seat/keep.c', 'seat/keys.c', 'seat/life.c', 'seat/lock_order.c', 'seat/members.c',
+  'seat/pin.c', 'seat/rebuild.c', 'seat/run.c', 'seat/sample.c', 'seat/trace.c',
+  'seat/txn_leader.c', 'seat/txn_replica.c',
+  'hall/check.c', 'hall/flush.c', 'hall/hall.c', 'hall/scrub.c', 'hall/shadow.c',
+  'call/ahead.c', 'call/away.c', 'call/call.c', 'call/last_reply.c', 'call/line.c',
+  'call/park.c', 'call/request.c', 'call/room.c', 'call/route.c', 'call/spread.c',
+  'call/timeout.c', 'call/wait.c',
+  'coord/cut.c', 'coord/lease.c', 'coord/read_ahead.c', 'coord/session.c',
+  'coord/stream.c', 'coord/txn.c', 'coord/txn_away.c', 'coord/txn_copy.c',
+  'coord/txn_eval.c', 'coord/txn_forget.c', 'coord/txn_list.c', 'coord/txn_plan.c',
+  'coord/txn_queue.c', 'coord/txn_recover.c', 'coord/txn_stall.c', 'coord/txn_status.c',
+  'coord/txn_trace.c',
+  'fleet/availability.c', 'fleet/door.c', 'fleet/driver.c', 'fleet/found.c',
+  'fleet/health.c', 'fleet/join.c', 'fleet/map_log.c', 'fleet/merge.c', 'fleet/past.c',
+  'fleet/peers.c', 'fleet/reconcile.c', 'fleet/recover.c', 'fleet/replica.c',
+  'fleet/ring.c', 'fleet/transfer.c',
+  'work/job_check.c', 'work/job_effects.c', 'work/job_fetch.c', 'work/job_gather.c',
+  'work/job_output.c', 'work/job_owner.c', 'work/job_ranges.c', 'work/job_stage.c',
+  'work/job_step.c', 'work/job_task.c', 'work/job_wire.c',
+  'front/acl.c', 'front/audit.c', 'front/auth.c', 'front/block.c', 'front/census.c',
+  'front/client.c', 'front/client_admin.c', 'front/cluster.c', 'front/connection.c',
+  'front/decree.c', 'front/dispatch.c', 'front/http.c', 'front/info.c',
+  'front/job_command.c', 'front/leave.c', 'front/local.c', 'front/metrics.c',
+  'front/multi.c', 'front/once.c', 'front/post.c', 'front/pubsub.c', 'front/restore.c',
+  'front/script.c', 'front/send.c', 'front/settings.c', 'front/snapshot.c',
+  'front/status.c', 'front/topics.c', 'front/track.c', 'front/track_command.c',
+  'front/usage.c',
+  'node.c', 'turn.c')
 node_needs = [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson, crypto]
 node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_needs)
 node_dep = declare_dependency(link_with: node_lib, dependencies: node_needs)
