@@ -2,7 +2,7 @@
 #ifndef SYNOD_NODE_TURN_H
 #define SYNOD_NODE_TURN_H
 
-#include "base/alarm.h"
+#include "base/timer.h"
 
 #include <stdint.h>
 

@@ -15,7 +15,7 @@
 #define SYNOD_STORE_LOG_H
 
 #include "base/io.h"
-#include "base/spans.h"
+#include "base/histogram.h"
 #include "paxos/paxos.h"
 
 enum log_record_type {

@@ -1,6 +1,6 @@
 /* base: numbers, globs, maps, buffers and generators do what their headers say. */
 #include "test.h"
-#include "base/alarm.h"
+#include "base/timer.h"
 #include "base/buf.h"
 #include "base/glob.h"
 #include "base/hash.h"

@@ -6,7 +6,7 @@
 #ifndef SYNOD_NODE_CORE_CORE_H
 #define SYNOD_NODE_CORE_CORE_H
 
-#include "base/alarm.h"
+#include "base/timer.h"
 #include "shard/keys.h"
 #include "base/map.h"
 #include "base/mutant.h"

@@ -5,7 +5,7 @@
 #include "node/core/peer.h"
 #include "base/rate_limit.h"
 #include "base/map.h"
-#include "base/spans.h"
+#include "base/histogram.h"
 #include "redis/users.h"
 #include "script/engine.h"
 

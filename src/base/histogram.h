@@ -1,7 +1,7 @@
 /* How long things took: a histogram of microseconds, each bucket twice as wide as the one before.
  */
-#ifndef SYNOD_BASE_SPANS_H
-#define SYNOD_BASE_SPANS_H
+#ifndef SYNOD_BASE_HISTOGRAM_H
+#define SYNOD_BASE_HISTOGRAM_H
 
 #include <stdint.h>
 

@@ -1,8 +1,8 @@
 /* Deadlines in a binary heap. An alarm is a part of whatever waits, which clears it before it is
  * freed. Times are the caller's. Setting and clearing take O(log n); of equal times the order
  * depends on the history of calls alone. */
-#ifndef SYNOD_BASE_ALARM_H
-#define SYNOD_BASE_ALARM_H
+#ifndef SYNOD_BASE_TIMER_H
+#define SYNOD_BASE_TIMER_H
 
 #include <stdint.h>
 

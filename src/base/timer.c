@@ -1,4 +1,4 @@
-#include "base/alarm.h"
+#include "base/timer.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
