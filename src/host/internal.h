@@ -4,8 +4,8 @@
  * Who does what. host.c runs the loop and owns the table of io_ops. conn.c is the life of a
  * connection: what was received, what waits to be sent, when it may be freed; it never waits and
  * makes few system calls. A poller waits, moves bytes, and reports to conn.c. files.c knows the
- * data directory, pool.c the threads, fault.c the planted faults, turns.c how long turns take,
- * names.c the names of hosts.
+ * data directory, pool.c the threads, fault.c the planted faults, loop_stats.c how long turns take,
+ * dns.c the names of hosts.
  *
  * Threads. Everything belongs to the thread in host_run but: host_wake and host_stop (any thread),
  * struct pool (its own mutex), struct io_file (immutable but for its count of users) and struct
@@ -76,7 +76,7 @@ struct conn {
     bool recv_stopping : 1;     /* uring: and it is being cancelled */
     bool readable : 1;          /* epoll: there may be something to read */
     bool hung_up : 1;           /* epoll: read on until the end of stream */
-    bool lent : 1;              /* to a thread: for its host's name (names.c), or a handshake */
+    bool lent : 1;              /* to a thread: for its host's name (dns.c), or a handshake */
     bool untold : 1;            /* its handler knows nothing of it yet */
     struct secure *secure;      /* NULL: it speaks no TLS */
     union host_address address; /* to connect to */
@@ -153,7 +153,7 @@ struct poller_ops {
 
 extern const struct poller_ops uring_ops, epoll_ops;
 
-struct host_turns {                     /* turns.c; times in ns */
+struct host_turns {                     /* loop_stats.c; times in ns */
     uint64_t began;                     /* the present one */
     uint64_t cpu_at, cpu_ns, since_cpu; /* the thread's processor time, when it was last read, and
                                            what turns took since, by the clock */
@@ -186,17 +186,17 @@ struct host {
     struct pool *pool;       /* io_work */
     struct pool *batch_pool; /* ... that is `batch` */
     struct pool *asked_pool; /* ... that is `asked` */
-    struct pool *name_pool;  /* names.c */
-    struct list names;       /* names.c: those dialled recently */
+    struct pool *name_pool;  /* dns.c */
+    struct list names;       /* dns.c: those dialled recently */
     struct pool *file_pool;  /* file_pool.c: never behind slow work */
     enum host_writes writes; /* AUTO: by threads for a while after computed_at */
     uint64_t computed_at;    /* when work that is `batch` was last given out; 0: never */
-    struct tls_context *tls; /* from here on: secure.c */
+    struct tls_context *tls; /* from here on: tls_conn.c */
     enum tls_role dials;
     struct pool *tls_pool;
     struct list shaking; /* by their deadlines */
     unsigned handshakes;
-    size_t handshake_shared_bytes; /* in use, of HANDSHAKE_SHARED_BYTES (secure.c) */
+    size_t handshake_shared_bytes; /* in use, of HANDSHAKE_SHARED_BYTES (tls_conn.c) */
     uint64_t tls_warn_at;
     struct buf plain; /* of what has just come */
 
@@ -247,7 +247,7 @@ static inline void conn_make_ready(struct host *h, struct conn *c)
     if (list_empty(&c->ready)) list_push(&h->ready, &c->ready);
 }
 
-/* For secure.c. */
+/* For tls_conn.c. */
 void conn_take(struct conn *c, struct bytes plain);
 void conn_refuse(struct host *h, struct conn *c,
                  int error); /* ends it, behind what waits to be sent */
@@ -271,7 +271,7 @@ bool conn_has_ended(struct io *io, struct io_conn *c);
 void conn_send_last(struct io *io, struct io_conn *c, struct bytes message);
 void conn_dirty(struct io *io, struct io_conn *c);
 
-/* ---- secure.c ---- */
+/* ---- tls_conn.c ---- */
 
 void secure_begin(struct host *h, struct conn *c, enum tls_role role);
 void secure_received(struct conn *c, struct bytes in);
@@ -279,7 +279,7 @@ void secure_seal(struct conn *c); /* fills `sending`, if that is empty; counts i
 void secure_step_all(struct host *h, uint64_t now);
 void secure_free(struct secure *s); /* may be NULL */
 
-/* ---- turns.c ---- */
+/* ---- loop_stats.c ---- */
 
 /* A poller woke up; called again before turns_end, the turn begins anew (nothing happened). */
 void turns_begin(struct host *h, uint64_t now);
@@ -287,7 +287,7 @@ void turns_end(struct host *h, uint64_t now);
 void turns_doing(struct io *io, const char *what, uint32_t group);
 void turns_get(struct io *io, struct io_turns *out);
 
-/* ---- names.c ---- */
+/* ---- dns.c ---- */
 
 #define NAMES_THREADS_MAX 64     /* one for each node of the largest cluster */
 void names_free(struct host *h); /* after the name pool is freed */

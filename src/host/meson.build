@@ -1,4 +1,4 @@
 host = static_library('synod_host',
-  'host.c', 'conn.c', 'uring.c', 'epoll.c', 'files.c', 'file_pool.c', 'pool.c', 'fault.c', 'turns.c', 'names.c', 'tls.c', 'secure.c',
+  'host.c', 'conn.c', 'uring.c', 'epoll.c', 'files.c', 'file_pool.c', 'pool.c', 'fault.c', 'loop_stats.c', 'dns.c', 'tls.c', 'tls_conn.c',
   include_directories: inc, dependencies: [base_dep, uring, threads, ssl, crypto])
 host_dep = declare_dependency(link_with: host, include_directories: inc, dependencies: [base_dep, uring, threads, ssl, crypto])

@@ -1,5 +1,5 @@
 /* TLS 1.2 and 1.3 by OpenSSL, from buffer to buffer: it knows no sockets. tls.c has certificates
- * and records; secure.c puts them between a connection and its handler. */
+ * and records; tls_conn.c puts them between a connection and its handler. */
 #ifndef SYNOD_HOST_TLS_H
 #define SYNOD_HOST_TLS_H
 
