@@ -146,7 +146,7 @@ void config_remind(struct turn *t, uint64_t wait);
 void config_heard(struct turn *t, const struct paxos_message *m);
 void config_tick(struct turn *t);
 
-/* ring.c */
+/* log_window.c */
 struct paxos_slot *ring_at(const struct paxos *px, uint64_t position);
 struct paxos_entry *ring_entry(const struct paxos *px,
                                uint64_t position); /* accepted there, or NULL */

@@ -3,7 +3,7 @@
  *
  *   election.c  pre-vote, phase 1, stepping down, transfer          accept.c  phase 2, both sides
  *   catchup.c   followers that lack something                       read.c    confirmation rounds,
- * what a lease is worth ring.c      the log in memory, and the moment of choice         lease.c
+ * what a lease is worth log_window.c      the log in memory, and the moment of choice         lease.c
  * grants between nodes    config.c  whose votes count, and how that changes */
 #include "paxos/internal.h"
 
