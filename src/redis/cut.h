@@ -33,8 +33,8 @@
 #define SYNOD_REDIS_CUT_H
 
 #include "redis/command.h"
-#include "txn/cut.h"
-#include "txn/hold.h"
+#include "txn/db_snapshot.h"
+#include "txn/freeze.h"
 
 #define CUT_SNAPSHOTS_MAX 32
 #define CUT_LEASE_LEVEL   3 /* cluster level that brought RENEW and LEASES */

@@ -105,7 +105,7 @@ struct view {
      * view_begin. */
     struct watch *watch;
     struct locks *locks;
-    struct cut_hold *hold; /* of this leader, for a cut (txn/hold.h) */
+    struct cut_hold *hold; /* of this leader, for a cut (txn/freeze.h) */
     uint32_t group;
     uint8_t level;           /* of the cluster (ring/ring.h); after view_begin, any */
     uint64_t leadership;     /* this leader's, and no other's */

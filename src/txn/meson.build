@@ -1,3 +1,3 @@
 # Transactions over groups, and cuts: the coordinators' machines, and a leader's hold. Pure.
-txn_lib = static_library('synod_txn', 'txn.c', 'cut.c', 'hold.c', include_directories: inc, dependencies: [base_dep])
+txn_lib = static_library('synod_txn', 'twopc.c', 'db_snapshot.c', 'freeze.c', include_directories: inc, dependencies: [base_dep])
 txn_dep = declare_dependency(link_with: txn_lib, dependencies: [base_dep])

@@ -1,5 +1,5 @@
-/* The explorer of cuts: the real coordinator (txn/cut.h), the real hold and commands of a group's
- * leader (txn/hold.h, redis/cut.h) and the real coordinator of a transaction (txn/txn.h), with
+/* The explorer of cuts: the real coordinator (txn/db_snapshot.h), the real hold and commands of a group's
+ * leader (txn/freeze.h, redis/cut.h) and the real coordinator of a transaction (txn/twopc.h), with
  * everything around them modelled small.
  *
  * Two groups, each a log: entries are pending, then chosen, all at once; another leader keeps any
@@ -31,7 +31,7 @@
 #include "redis/cut.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "txn/txn.h"
+#include "txn/twopc.h"
 
 #include <time.h>
 #include <xxhash.h>

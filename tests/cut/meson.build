@@ -1,5 +1,5 @@
 # The explorer of cuts, with the bugs that it must find planted in what it explores.
-cut_explorer = executable('cut_explorer', 'explorer.c', files('../../src/txn/txn.c', '../../src/txn/cut.c', '../../src/txn/hold.c',
+cut_explorer = executable('cut_explorer', 'explorer.c', files('../../src/txn/twopc.c', '../../src/txn/db_snapshot.c', '../../src/txn/freeze.c',
   '../../src/redis/cut.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 

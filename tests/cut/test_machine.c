@@ -2,8 +2,8 @@
  * a leader's hold says of itself. The explorer has them all at once. */
 #include "test.h"
 
-#include "txn/cut.h"
-#include "txn/hold.h"
+#include "txn/db_snapshot.h"
+#include "txn/freeze.h"
 
 #include "base/buf.h"
 #include "ring/slot.h"

@@ -1,4 +1,4 @@
-/* The explorer of transactions over groups: the real coordinator (txn/txn.h) and the real commands
+/* The explorer of transactions over groups: the real coordinator (txn/twopc.h) and the real commands
  * that it asks of groups (redis/txn.h), with everything around them modelled small.
  *
  * A world is some groups of one key each (a log, a leader's lock table: explorer_group.c), some

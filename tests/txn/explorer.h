@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "redis/txn.h"
-#include "txn/txn.h"
+#include "txn/twopc.h"
 
 enum { GROUPS = 3, TXNS = 3, ASKS = 36, PENDING = 10, CELLS = 1 + TXNS };
 

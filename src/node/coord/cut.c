@@ -1,5 +1,5 @@
 /* A cut of the whole database at its coordinator, the node whose client asked for a snapshot:
- * txn/cut.h says what comes after what; here that is carried out. An attempt that is void is
+ * txn/db_snapshot.h says what comes after what; here that is carried out. An attempt that is void is
  * followed by another with an id of its own. What is made is written down in group 0, and only then
  * is there a snapshot: what replicas keep without that is found by nobody, and goes in its time. */
 #include "node/coord/coord.h"

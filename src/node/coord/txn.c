@@ -1,5 +1,5 @@
 /* A transaction over several groups, at its coordinator: the node that the client is connected to.
- * txn/txn.h says what comes after what; here that is carried out: what is asked of whom, and what
+ * txn/twopc.h says what comes after what; here that is carried out: what is asked of whom, and what
  * the client is told.
  *
  * A try that ends because somebody else has its keys, or because a leader changed, is followed by

@@ -8,7 +8,7 @@
 #include "node/coord/txn_queue.h"
 #include "redis/txn.h"
 #include "shard/rows.h"
-#include "txn/txn.h"
+#include "txn/twopc.h"
 
 struct item {
     struct bytes key; /* in the request's arguments, or `token`, or its own */

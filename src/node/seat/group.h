@@ -9,7 +9,7 @@
 #include "shard/shard.h"
 #include "shard/waits.h"
 #include "shard/watch.h"
-#include "txn/hold.h"
+#include "txn/freeze.h"
 
 /* ---- a reply that may not leave yet ---- */
 

@@ -1,4 +1,4 @@
-#include "txn/hold.h"
+#include "txn/freeze.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 

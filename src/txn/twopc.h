@@ -26,8 +26,8 @@
  * ever being it. If it is not, somebody else may have finished the whole: the anchor is asked to
  * RESOLVE it; and if that knows nothing, it is ended for certain only if somebody is prepared after
  * that (for a decision is kept until all have finished). */
-#ifndef SYNOD_TXN_TXN_H
-#define SYNOD_TXN_TXN_H
+#ifndef SYNOD_TXN_TWOPC_H
+#define SYNOD_TXN_TWOPC_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,4 +1,4 @@
-#include "txn/cut.h"
+#include "txn/db_snapshot.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "ring/slot.h"

@@ -5,8 +5,8 @@
  * A hold is one leadership's, of one cut, and bounded: it ends by itself after HOLD_MAX, and then
  * is never said to have lasted. After it the group rests: of any time no more than a fifth is held.
  */
-#ifndef SYNOD_TXN_HOLD_H
-#define SYNOD_TXN_HOLD_H
+#ifndef SYNOD_TXN_FREEZE_H
+#define SYNOD_TXN_FREEZE_H
 
 #include "base/bytes.h"
 

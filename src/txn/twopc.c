@@ -1,4 +1,4 @@
-#include "txn/txn.h"
+#include "txn/twopc.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 
