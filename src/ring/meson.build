@@ -1,5 +1,5 @@
 # Slots, the cluster map's rows, and where replicas should live. Pure.
 ring_lib = static_library('synod_ring',
-  files('slot.c', 'ring.c', 'msg_ring.c', 'levels.c', 'placement.c', 'placement_balance.c', 'placement_leaders.c', 'placement_moves.c'),
+  files('slot.c', 'ring.c', 'codec.c', 'shares.c', 'placement.c', 'placement_balance.c', 'placement_leaders.c', 'placement_moves.c'),
   include_directories: inc, dependencies: [base_dep])
 ring_dep = declare_dependency(link_with: ring_lib, dependencies: [base_dep])

@@ -2,12 +2,12 @@
  *
  *  1. keep:    each group keeps its voters on holding nodes and those that are down (R2), and how
  *              many it shall have and how far it can spread is settled (R3, R4). From that follow
- *              the weights and each node's fair share (levels.h).
+ *              the weights and each node's fair share (shares.h).
  *  2. trim:    voters too many, or too many in one zone, are given up, those on the fullest nodes
  *              first.
  *  3. fill:    groups that lack replicas get them, the heaviest group first, each on the emptiest
  *              node where it may be (Graham's longest-processing-time rule, 1969: small groups at
- *              the end level out what large ones left uneven). The tree of levels.h finds that node
+ *              the end level out what large ones left uneven). The tree of shares.h finds that node
  *              by asking for the lowest of all but the ranges that R1 and R4 forbid: O(log nodes).
  *  4. balance: nodes still off by more than the tolerance give or take single replicas, or exchange
  *              two, until they are within half of it (placement_balance.c). So movement is what

@@ -3,7 +3,7 @@
 #define SYNOD_RING_PLACEMENT_IMPL_H
 
 #include "base/assert.h"
-#include "ring/levels.h"
+#include "ring/shares.h"
 #include "ring/placement.h"
 
 #define SEAT_NONE UINT32_MAX

@@ -1,7 +1,7 @@
 /* levels: shares and extremes against naive twins. */
 #include "test.h"
 #include "base/prng.h"
-#include "ring/levels.h"
+#include "ring/shares.h"
 
 #define PLACES_MAX 40
 

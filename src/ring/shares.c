@@ -1,4 +1,4 @@
-#include "ring/levels.h"
+#include "ring/shares.h"
 
 #include "base/assert.h"
 #include "base/hash.h"

@@ -9,8 +9,8 @@
  * the same nodes: when a node dies, many others then share the work of rebuilding it.
  *
  * Pure. Memory is the caller's. No floating point, for all nodes must compute the same. */
-#ifndef SYNOD_RING_LEVELS_H
-#define SYNOD_RING_LEVELS_H
+#ifndef SYNOD_RING_SHARES_H
+#define SYNOD_RING_SHARES_H
 
 #include <stdbool.h>
 #include <stddef.h>
