@@ -5,8 +5,8 @@
 #include "base/prng.h"
 #include "shard/keys.h"
 #include "shard/snapshot.h"
-#include "store/space.h"
-#include "store/table.h"
+#include "store/layers.h"
+#include "store/memtable.h"
 
 #include <ftw.h>
 #include <stdio.h>

@@ -9,7 +9,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "store/record.h"
+#include "store/wal_record.h"
 
 enum { ID = 1 };
 

@@ -1,4 +1,4 @@
-/* The severity of a line in the operator's log (not the write-ahead log of store/log.h). */
+/* The severity of a line in the operator's log (not the write-ahead log of store/wal.h). */
 #ifndef SYNOD_BASE_LOG_LEVEL_H
 #define SYNOD_BASE_LOG_LEVEL_H
 

@@ -3,7 +3,7 @@
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "host/host.h"
-#include "store/log.h"
+#include "store/wal.h"
 
 #include <errno.h>
 #include <stdio.h>

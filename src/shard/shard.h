@@ -37,7 +37,7 @@
 #include "shard/sweep.h"
 #include "shard/tally.h"
 #include "shard/view.h"
-#include "store/space.h"
+#include "store/layers.h"
 
 #define SHARD_BATCH_MAX   (1u << 20)  /* effects of one entry, before the last command is added */
 #define SHARD_EFFECTS_MAX (48u << 20) /* effects of one command */

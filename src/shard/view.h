@@ -61,7 +61,7 @@ struct containment;   /* redis/contain.h */
 
 typedef bool view_each(void *ctx, struct bytes key, struct bytes value);
 
-/* Where a view reads what it has not written itself. get and range as space.h (block = false
+/* Where a view reads what it has not written itself. get and range as layers.h (block = false
  * there). */
 struct view_source {
     enum view_result (*get)(void *ctx, struct bytes key, struct bytes *value);

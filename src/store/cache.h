@@ -12,7 +12,7 @@
 #ifndef SYNOD_STORE_CACHE_H
 #define SYNOD_STORE_CACHE_H
 
-#include "store/space.h"
+#include "store/layers.h"
 
 enum cache_found {
     CACHE_NONE,

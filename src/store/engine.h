@@ -1,5 +1,5 @@
-/* The ordered store at the bottom of a node: sorted files that were flushed from memory (rocks.c:
- * RocksDB; mem.c: the simulator's twin). It takes whole sorted batches only; what it holds is
+/* The ordered store at the bottom of a node: sorted files that were flushed from memory (engine_rocks.c:
+ * RocksDB; engine_mem.c: the simulator's twin). It takes whole sorted batches only; what it holds is
  * therefore known exactly: per group, everything up to the applied position that travelled with the
  * last batch. It has no write-ahead log; the paxos log is it.
  *

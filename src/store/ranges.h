@@ -2,7 +2,7 @@
 #ifndef SYNOD_STORE_RANGES_H
 #define SYNOD_STORE_RANGES_H
 
-#include "store/table.h"
+#include "store/memtable.h"
 
 struct ranges {
     struct engine_range *list; /* by rising lo; prefixes nest or are apart, so do these */

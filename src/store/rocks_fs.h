@@ -8,7 +8,7 @@
  *
  * Two failures are none: a file under INGEST_DIR belongs to nobody yet, and the disk may be full
  * for a sorted file (RocksDB waits for room), but not for the manifest, where builds of RocksDB
- * with assertions end the process: see rocks.c for the room that is kept for it.
+ * with assertions end the process: see engine_rocks.c for the room that is kept for it.
  *
  * INV-FS-2: a read that fails while a file is taken into the store ends it, too. RocksDB 7.8 does
  * not look whether it could read the first and the last key: it would take the file with a wrong

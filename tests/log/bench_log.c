@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "fake_io.h"
-#include "store/log.h"
+#include "store/wal.h"
 
 enum { GROUPS = 16, RECORDS = 2000000 };
 

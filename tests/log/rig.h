@@ -5,8 +5,8 @@
 #include <setjmp.h>
 
 #include "fake_io.h"
-#include "store/log.h"
-#include "store/log_internal.h"
+#include "store/wal.h"
+#include "store/wal_internal.h"
 
 struct rig_record {
     struct log_record r; /* value is the rig's copy */

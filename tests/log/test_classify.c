@@ -4,7 +4,7 @@
 
 #include "base/hash.h"
 #include "rig.h"
-#include "store/record.h"
+#include "store/wal_record.h"
 
 /* A disk is written as words. Files are log-000001 .. 9, of 8 pages.
  *   H<file>[q<sequence>]:<lsn>             a segment header; its sequence is the file's number

@@ -5,7 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "store/record.h"
+#include "store/wal_record.h"
 
 enum { ID = 0x77 };
 

@@ -3,7 +3,7 @@
 #include "base/buf.h"
 #include "base/prng.h"
 #include "store/slab.h"
-#include "store/table.h"
+#include "store/memtable.h"
 
 #include <pthread.h>
 #include <stdatomic.h>

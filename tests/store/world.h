@@ -5,7 +5,7 @@
 
 #include "test.h"
 #include "pool.h"
-#include "store/space.h"
+#include "store/layers.h"
 
 #include <ftw.h>
 #include <unistd.h>

@@ -6,7 +6,7 @@
 #define SYNOD_NODE_COORD_READ_AHEAD_H
 
 #include "base/buf.h"
-#include "store/space.h"
+#include "store/layers.h"
 
 /* Each reading begins with a seek, which passes over all that was written since the snapshot; but
  * what is much larger than a processor's cache is written to memory and read from there again. */

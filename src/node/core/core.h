@@ -16,7 +16,7 @@
 #include "node/core/parts.h"
 #include "redis/database.h"
 #include "ring/ring.h"
-#include "store/log.h"
+#include "store/wal.h"
 
 #define MS          1000000ull /* ns */
 #define TICK        (10 * MS)  /* how exactly a node and its groups keep their times */

@@ -9,7 +9,7 @@
  * what they have, should they come back, and new replicas be made. */
 #include "base/mem.h"
 #include "node/fleet/fleet.h"
-#include "store/log_scan.h"
+#include "store/wal_scan.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
 #include "node/work/job.h"
 #include "shard/keys.h"
 #include "shard/shard.h"
-#include "store/space.h"
+#include "store/layers.h"
 
 static bool count_row(void *ctx, struct bytes key, struct bytes value)
 {

@@ -19,7 +19,7 @@
  * full disk, and made again when there is room. */
 #include "store/engine.h"
 #include "store/rocks_fs.h"
-#include "store/rocks_mend.h"
+#include "store/rocks_repair.h"
 #include "store/rocks_reclaim.h"
 
 #include "base/assert.h"
@@ -915,7 +915,7 @@ static void open_error(const char *path, const char *text, char *error, size_t e
         if (*c == '\n' || *c == '\r') *c = ' ';
 }
 
-/* What was decided about damaged files in the last life: see rocks_mend.h. Before the store is
+/* What was decided about damaged files in the last life: see rocks_repair.h. Before the store is
  * opened they are taken from it; then the rest is done. */
 static bool mend_begin(struct engine_rocks *r, struct rocks_mend **out, char *error,
                        size_t error_size)

@@ -1,4 +1,4 @@
-#include "store/record.h"
+#include "store/wal_record.h"
 
 #include "base/assert.h"
 #include "base/buf.h"

@@ -21,8 +21,8 @@
  * Progress. After MISS and space_fetch the same read may miss again if the caches are too small for
  * what a command reads. A runner that has restarted a command a few times evaluates it with block =
  * true, which never misses. */
-#ifndef SYNOD_STORE_SPACE_H
-#define SYNOD_STORE_SPACE_H
+#ifndef SYNOD_STORE_LAYERS_H
+#define SYNOD_STORE_LAYERS_H
 
 #include "base/io.h"
 #include "store/engine.h"

@@ -3,7 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "store/log_scan.h"
+#include "store/wal_scan.h"
 
 struct print {
     bool dump;

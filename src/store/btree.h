@@ -5,8 +5,8 @@
  * for each key the next 8 bytes as a big-endian number, zero-padded. Numbers that differ order
  * their keys; equal ones leave it to the whole keys. Records and nodes live in the slab. Removing
  * never merges nodes: tables are short-lived and removals (dropped speculation) rare. */
-#ifndef SYNOD_STORE_TREE_H
-#define SYNOD_STORE_TREE_H
+#ifndef SYNOD_STORE_BTREE_H
+#define SYNOD_STORE_BTREE_H
 
 #include "base/bytes.h"
 #include "store/slab.h"

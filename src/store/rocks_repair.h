@@ -7,8 +7,8 @@
  *               count:4 of ranges to wipe (blobs lo, hi), count:4 of rows (blobs key, value)
  *
  * The rows are the system keys (0xffff...), all of them: the files may have had some. */
-#ifndef SYNOD_STORE_ROCKS_MEND_H
-#define SYNOD_STORE_ROCKS_MEND_H
+#ifndef SYNOD_STORE_ROCKS_REPAIR_H
+#define SYNOD_STORE_ROCKS_REPAIR_H
 
 #include "store/engine.h"
 

@@ -1,4 +1,4 @@
-#include "store/tree.h"
+#include "store/btree.h"
 
 #include "base/assert.h"
 

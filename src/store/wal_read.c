@@ -2,7 +2,7 @@
  * as lie near each other. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "store/log_internal.h"
+#include "store/wal_internal.h"
 
 struct read_op {
     struct list link;

@@ -1,11 +1,11 @@
 /* Reads a log's directory: finds the chain of blocks that makes the log, hands out its records in
  * append order, and tells a torn tail from corruption. Changes nothing. Used to open a log and to
  * print one. Blocking; one segment in memory at a time. */
-#ifndef SYNOD_STORE_LOG_SCAN_H
-#define SYNOD_STORE_LOG_SCAN_H
+#ifndef SYNOD_STORE_WAL_SCAN_H
+#define SYNOD_STORE_WAL_SCAN_H
 
 #include "base/mutant.h"
-#include "store/record.h"
+#include "store/wal_record.h"
 
 #define LOG_FILE_PREFIX "log-"
 #define LOG_NAME_MAX    32

@@ -1,4 +1,4 @@
-#include "store/rocks_mend.h"
+#include "store/rocks_repair.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"

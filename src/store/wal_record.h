@@ -1,11 +1,11 @@
 /* The bytes of the log on disk: segment headers, blocks (one group-commit write each) and records.
  * Pure: bytes in, facts out; docs/FORMAT.md has the layout byte by byte and the rule that tells a
  * torn tail from corruption. */
-#ifndef SYNOD_STORE_RECORD_H
-#define SYNOD_STORE_RECORD_H
+#ifndef SYNOD_STORE_WAL_RECORD_H
+#define SYNOD_STORE_WAL_RECORD_H
 
 #include "base/bytes.h"
-#include "store/log.h"
+#include "store/wal.h"
 
 #define RECORD_VERSION       1u
 #define RECORD_SEGMENT_MAGIC "SYNODLOG"

@@ -13,8 +13,8 @@
  *
  * Threads: a table without pending writes that nobody writes any more (frozen) may be read by
  * several; and any table at a position that is kept (table_seek_kept). */
-#ifndef SYNOD_STORE_TABLE_H
-#define SYNOD_STORE_TABLE_H
+#ifndef SYNOD_STORE_MEMTABLE_H
+#define SYNOD_STORE_MEMTABLE_H
 
 #include "base/bytes.h"
 #include "store/engine.h"

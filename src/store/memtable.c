@@ -1,8 +1,8 @@
-#include "store/table.h"
+#include "store/memtable.h"
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "store/tree.h"
+#include "store/btree.h"
 
 #include <pthread.h>
 

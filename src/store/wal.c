@@ -1,5 +1,5 @@
-/* The log's hot path: appends, blocks, writes, completions (log_internal.h has the invariants). */
-#include "store/log.h"
+/* The log's hot path: appends, blocks, writes, completions (wal_internal.h has the invariants). */
+#include "store/wal.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -7,7 +7,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "store/log_internal.h"
+#include "store/wal_internal.h"
 
 /* ---- segments ---- */
 

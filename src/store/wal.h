@@ -11,8 +11,8 @@
  *
  * Any error of a log write ends the process at once through `fatal` (never retried). Threading: the
  * reactor's. */
-#ifndef SYNOD_STORE_LOG_H
-#define SYNOD_STORE_LOG_H
+#ifndef SYNOD_STORE_WAL_H
+#define SYNOD_STORE_WAL_H
 
 #include "base/io.h"
 #include "base/histogram.h"
@@ -154,7 +154,7 @@ struct log_stats {
 };
 void log_stats(const struct log *l, struct log_stats *out);
 
-/* Walks the invariants of segments and index (log_internal.h), ASSERTing each. Costs time in
+/* Walks the invariants of segments and index (wal_internal.h), ASSERTing each. Costs time in
  * proportion to the live entries. */
 void log_check(const struct log *l);
 

@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "store/log_internal.h"
+#include "store/wal_internal.h"
 
 /* ---- spares ---- */
 

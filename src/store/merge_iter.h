@@ -1,9 +1,9 @@
 /* One ordered walk over several layers: for each key the newest layer that knows it decides,
  * deletions hide what lies below. */
-#ifndef SYNOD_STORE_MERGE_H
-#define SYNOD_STORE_MERGE_H
+#ifndef SYNOD_STORE_MERGE_ITER_H
+#define SYNOD_STORE_MERGE_ITER_H
 
-#include "store/table.h"
+#include "store/memtable.h"
 
 #define MERGE_LAYERS_MAX 3 /* recent, frozen, engine */
 

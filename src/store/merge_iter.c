@@ -1,4 +1,4 @@
-#include "store/merge.h"
+#include "store/merge_iter.h"
 
 #include "base/assert.h"
 

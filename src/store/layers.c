@@ -1,13 +1,13 @@
-#include "store/space.h"
+#include "store/layers.h"
 
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "store/cache.h"
-#include "store/merge.h"
+#include "store/merge_iter.h"
 #include "store/ranges.h"
-#include "store/table.h"
+#include "store/memtable.h"
 
 #include <stdlib.h>
 

@@ -1,11 +1,11 @@
 /* Per group: where the latest record of each position is, and what the group must not forget
- * (log_internal.h, L3).
+ * (wal_internal.h, L3).
  *
  * Positions live in pages of 16, kept in order: appends go to the last page nearly always, a jump
  * (after a snapshot) costs nothing, and a cold group has one page. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "store/log_internal.h"
+#include "store/wal_internal.h"
 
 struct log_group *index_group(struct log *l, uint32_t id)
 {

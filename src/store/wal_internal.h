@@ -11,13 +11,13 @@
  * too.) What the engine has yet to write fits the room on the disk: no segment is made that would
  * not leave it, with a margin, and nothing is accepted that would eat it. So flushing never stops
  * for want of room, and in the end segments die. */
-#ifndef SYNOD_STORE_LOG_INTERNAL_H
-#define SYNOD_STORE_LOG_INTERNAL_H
+#ifndef SYNOD_STORE_WAL_INTERNAL_H
+#define SYNOD_STORE_WAL_INTERNAL_H
 
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mutant.h"
-#include "store/log_scan.h"
+#include "store/wal_scan.h"
 
 #define LOG_FLYING_MAX     2u         /* writes in flight */
 #define LOG_GATHER_NS      5000000u   /* log_gathers: a write is slow, */
@@ -167,7 +167,7 @@ static inline uint64_t log_place_sequence(const struct log *l, const struct log_
     return oldest + (uint32_t)(p->segment_tag - (uint32_t)oldest);
 }
 
-/* log_index.c */
+/* wal_index.c */
 struct log_group *index_group(struct log *l, uint32_t id); /* NULL: nothing known */
 void index_record(struct log *l, const struct log_record *r, const struct log_place *place);
 const struct log_place *index_find(const struct log_group *g, uint64_t position); /* NULL: none */
@@ -179,7 +179,7 @@ void index_drop(struct log *l, uint32_t id);
 void index_deinit(struct log *l);
 void index_check(const struct log *l);
 
-/* log.c */
+/* wal.c */
 struct log_segment *log_segment_of(const struct log *l, uint64_t sequence); /* live ones; asserts */
 uint64_t log_put(struct log *l, const struct log_record *r);
 void log_called_back(
@@ -187,12 +187,12 @@ void log_called_back(
 bool log_in_memory(const struct log *l, const struct log_place *place, const uint8_t **at);
 uint8_t *log_align(uint8_t *raw);
 
-/* log_gc.c */
+/* wal_gc.c */
 void log_collect(struct log *l, uint64_t now);
 bool log_take_spare(struct log *l, struct log_segment *s);
 void log_add_spare(struct log *l, struct io_file *file, const char *name);
 
-/* log_read.c */
+/* wal_read.c */
 void log_start_reads(struct log *l);
 void log_free_reads(struct log *l);
 

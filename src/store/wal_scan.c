@@ -1,4 +1,4 @@
-#include "store/log_scan.h"
+#include "store/wal_scan.h"
 
 #include <stdio.h>
 
