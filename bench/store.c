@@ -3,7 +3,7 @@
  *   bench_store [DIR]     DIR: where RocksDB's files go for the run (default: a new directory under
  * /tmp) */
 #include "base/prng.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "shard/snapshot.h"
 #include "store/layers.h"
 #include "store/memtable.h"

@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "cli/addresses.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 #include "redis/collection.h"
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define HEADS_SPARE 64 /* they seldom grow by more */
 

@@ -2,7 +2,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mutant.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 /* ---- pieces ---- */
 

@@ -2,7 +2,7 @@
  *
  * One of at most CONTENT_PIECE bytes lies in its meta record (redis/object.h), o->string. A longer
  * one lies in *pieces* of as much, each a record of its own, 's' objid, number:4 big-endian
- * (shard/keys.h), and o->count is its size; what a piece lacks, or a piece that is not there, is
+ * (shard/key_layout.h), and o->count is its size; what a piece lacks, or a piece that is not there, is
  * zeros. So to change, or to replace, a long string costs what is written, not what is there. */
 #ifndef SYNOD_REDIS_CONTENT_H
 #define SYNOD_REDIS_CONTENT_H

@@ -5,7 +5,7 @@
 #include "redis/ring_rows.h"
 #include "redis/txn.h"
 #include "redis/types.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define ROW_VERSION 2
 #define ROW_HEAD    35 /* bytes before the count of parts */

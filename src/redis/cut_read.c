@@ -10,7 +10,7 @@
 #include "redis/txn.h"
 #include "redis/zset.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* Numbered databases. A connection is in one, each of its requests carries that number to wherever
  * it is evaluated, and there it is the view's `db`, by which objects find their rows
- * (shard/keys.h). Commands know nothing of it, but for those that change it: SELECT in a script or
+ * (shard/key_layout.h). Commands know nothing of it, but for those that change it: SELECT in a script or
  * behind MULTI, MOVE and COPY.
  *
  * A key's slot, and so its group, is the same in all databases. So is its lock: a transaction has a

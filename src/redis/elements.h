@@ -29,7 +29,7 @@
 #define ELEMENTS_LONG_ID_LEVEL 3
 #define ELEMENTS_SHORT_ID_MAX  UINT32_MAX
 
-/* Clears `out` and writes the engine key of a run: 's' objid (shard/keys.h), then id:4, or for a
+/* Clears `out` and writes the engine key of a run: 's' objid (shard/key_layout.h), then id:4, or for a
  * long id 0xffffffff id:8. Keys sort in the order of their ids. */
 void elements_row_key(struct buf *out, uint16_t slot, uint64_t objid, uint64_t id);
 /* The inverse, for the id. Returns false if `key` does not have the shape of a run's key. */

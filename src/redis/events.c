@@ -1,7 +1,7 @@
 /* A view's `facts`: facts:1 · db:1 · key blob, one after another. */
 #include "redis/events.h"
 #include "redis/user.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "redis/outcome.h"
 
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 /* ---- packed ---- */
 

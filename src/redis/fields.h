@@ -9,7 +9,7 @@
  *   1   of those that expire: ms:8 big-endian, and the field's key in map 0 -> nothing
  *
  * In versions before, the fields of a larger hash were rows, 's' objid name -> value
- * (shard/keys.h). Such a hash stays so, and is read and changed as it is, until a field of it is to
+ * (shard/key_layout.h). Such a hash stays so, and is read and changed as it is, until a field of it is to
  * expire.
  *
  * A field whose time is over is there for nobody. Whoever meets one deletes some of them, so that

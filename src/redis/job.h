@@ -1,7 +1,7 @@
 /* Jobs (docs/JOBS.md) as rows in group 0, and the commands that nodes send its leader about them.
  * What a record says, and when one follows another: job/job_record.h, job/job_state.h.
  *
- * Rows (shard/keys.h, KEYS_JOB), numbers in keys big-endian, in values little-endian:
+ * Rows (shard/key_layout.h, KEYS_JOB), numbers in keys big-endian, in values little-endian:
  *   'n' name               job:8
  *   'j' job:8              submitted_ms:8, name (the rest)
  *   'd' job:8              what it is to do: the spec

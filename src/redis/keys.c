@@ -8,7 +8,7 @@
 #include "redis/fields.h"
 #include "redis/scan.h"
 #include "redis/types.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
 #include "base/mutant.h"
 #include "redis/content.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define AHEAD_OBJECTS 1024 /* each costs a read in the end */
 

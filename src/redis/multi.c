@@ -3,7 +3,7 @@
 #include "redis/database.h"
 #include "redis/object.h"
 #include "redis/resp.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "shard/watch.h"
 
 #define ERR_BAD_ITEM "ERR not a transaction as nodes send them to each other"

@@ -1,5 +1,5 @@
 #include "redis/needs.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <ctype.h>
 

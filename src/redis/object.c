@@ -3,8 +3,8 @@
 #include "base/assert.h"
 #include "base/assert_scope.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
-#include "shard/locks.h"
+#include "shard/key_layout.h"
+#include "shard/lock_table.h"
 
 #define FLAG_EXPIRES 1
 #define FLAG_PACKED  2

@@ -10,7 +10,7 @@
  * no later leader with a slower clock shows it again); readers too: a read that meets an expired
  * key has effects. As in Redis, a key lives through the millisecond that its expiry names.
  *
- * An expiry has an index record beside the meta record (shard/keys.h, 'x'), written and deleted
+ * An expiry has an index record beside the meta record (shard/key_layout.h, 'x'), written and deleted
  * with it here and nowhere else. So is the count of live keys (view_count). */
 #ifndef SYNOD_REDIS_OBJECT_H
 #define SYNOD_REDIS_OBJECT_H

@@ -8,7 +8,7 @@
 #include "redis/multi.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define ERR_BAD   "ERR not a request as nodes send them to each other"
 #define ERR_OTHER "ERR this token was used for another request; nothing was done"

@@ -1,5 +1,5 @@
 #include "redis/ring_rows.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define ERR_NO_MAP "TRYAGAIN the cluster map is not written yet; the cluster is being founded"
 

@@ -1,11 +1,11 @@
 #include "redis/scan.h"
-#include "shard/locks.h"
+#include "shard/lock_table.h"
 #include "redis/user.h"
 
 #include "base/assert.h"
 #include "base/assert_scope.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define HASH48_MASK (((uint64_t)1 << 48) - 1)
 #define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that no place has */

@@ -3,7 +3,7 @@
 #include "redis/multi.h"
 #include "redis/once.h"
 #include "redis/types.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define ERR_NOSCRIPT    "NOSCRIPT No matching script. Please use EVAL."
 #define ERR_NO_FUNCTION "ERR Function not found"

@@ -5,7 +5,7 @@
  * carries the code itself, so that no leader needs to know it: EVALSHA becomes EVAL, and FCALL's
  * function "name" becomes "name\n" and its library's code (node/front/script.c).
  *
- * What SCRIPT LOAD and FUNCTION LOAD keep are rows in group 0 (shard/keys.h, 0x03):
+ * What SCRIPT LOAD and FUNCTION LOAD keep are rows in group 0 (shard/key_layout.h, 0x03):
  *   'v'          version:8 (+1 with each change of a library), scripts:8, libraries:8 (bytes)
  *   's' sha:40   a script's body
  *   'f' name     a library: code (blob), count (LEB128), count times: function's name (blob),

@@ -13,7 +13,7 @@
 #define SYNOD_REDIS_STAGE_H
 
 #include "redis/object.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define STAGE_HEAD (3 + KEYS_SUB_HEAD + 8)
 
@@ -23,7 +23,7 @@ static inline bool stage_is_copy(struct bytes key)
 }
 /* Makes `to` a copy of `from`, or misses. False: it is not for this way, and nothing was done. */
 bool stage_copy(struct view *v, const struct object *from, const struct object *to);
-/* At the new key's leader. `rows` (shard/rows.h) go to the object of the row `ahead`, or if that is
+/* At the new key's leader. `rows` (shard/remote_rows.h) go to the object of the row `ahead`, or if that is
  * empty to a new one; the reply is its row's key. False: malformed. */
 bool stage_rows(struct view *v, struct bytes key, struct bytes ahead, struct bytes rows,
                 struct reply *out);

@@ -10,8 +10,8 @@
 #include "redis/types.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
-#include "shard/rows.h"
+#include "shard/key_layout.h"
+#include "shard/remote_rows.h"
 
 #define ERR_BAD      "ERR not what nodes send each other of a transaction"
 #define ANSWER_MAX   (8u << 20) /* bytes of rows in an answer, before the last one */

@@ -1,11 +1,11 @@
 /* A group's part in a transaction over several groups (docs/TXN.md): what its coordinator asks of
  * the group's leader, as commands that are evaluated over a view like any other. What must survive
- * the leader is a row of the group's own (shard/keys.h), so it is replicated, moved and restored as
- * all rows are; what need not is in the leader's lock table (shard/locks.h).
+ * the leader is a row of the group's own (shard/key_layout.h), so it is replicated, moved and restored as
+ * all rows are; what need not is in the leader's lock table (shard/lock_table.h).
  *
  *   LOCK txn start token lo hi reverse watches items  locks items (or waits: txn_admits), then
  *                                          bulk: token:8, now_ms:8, newest start that was asked
- *                                          with here:8, rows (shard/rows.h); nil: what is watched
+ *                                          with here:8, rows (shard/remote_rows.h); nil: what is watched
  *                                          was written to
  *   HOLDS txn token                        OK: all is still locked, and now for readers too
  *   STAGE txn token ...                    redis/stage.h
@@ -31,14 +31,14 @@
  * is another one.
  *
  * Record: state:1 ('P', 'D'), start:8, anchor:4, count (LEB128), count times group:4 (who is
- * prepared, the anchor among them), and of a P items (blob; shard/locks.h), effects (blob). */
+ * prepared, the anchor among them), and of a P items (blob; shard/lock_table.h), effects (blob). */
 #ifndef SYNOD_REDIS_TXN_H
 #define SYNOD_REDIS_TXN_H
 
 #include "redis/command.h"
 #include "redis/made.h"
 #include "ring/slot.h"
-#include "shard/locks.h"
+#include "shard/lock_table.h"
 
 #define TXN_LOST          "TXNLOST the transaction holds no locks here any more"
 #define TXN_WIDE_LEVEL    2          /* of walks and staged copies */
@@ -103,14 +103,14 @@ bool txn_row(const struct command *c, const struct cmd_args *a, struct buf *out)
 /* May the command be evaluated now, or must it wait for locks? A LOCK takes what it asks for. False
  * too where what it asks for is not in slots [slot_lo, slot_hi). */
 bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now);
-/* For a command that must wait for locks: returns the first key that blocks it (shard/locks.h), or
+/* For a command that must wait for locks: returns the first key that blocks it (shard/lock_table.h), or
  * {0} if the command waits for another reason and must be retried after every change. */
 struct lock_wait txn_blocking_key(const struct locks *l, const struct command *c,
                                   const struct cmd_args *a);
 /* Fills in what a LOCK requests; the items are borrowed from `a`. Returns false if the LOCK will be
  * refused, because it is malformed or its transaction has lost its locks. Raises l->newest. */
 bool txn_lock_request(struct locks *l, const struct cmd_args *a, struct lock_request *out);
-/* Appends lock items (shard/locks.h) for the keys that a command of one group names, in `mode`, and
+/* Appends lock items (shard/lock_table.h) for the keys that a command of one group names, in `mode`, and
  * for its txn_row. */
 void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
                struct buf *items);

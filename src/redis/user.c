@@ -2,7 +2,7 @@
 #include "redis/users.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <ctype.h>
 

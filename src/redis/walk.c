@@ -4,7 +4,7 @@
 #include "redis/scan.h"
 #include "redis/user.h"
 #include "shard/effects.h"
-#include "shard/rows.h"
+#include "shard/remote_rows.h"
 
 #include <stdlib.h>
 

@@ -12,7 +12,7 @@
 #define SYNOD_REDIS_WALK_H
 
 #include "redis/events.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define WALK_PAGE_HEAD 12
 
@@ -43,7 +43,7 @@ static inline bool walk_is_first(struct bytes key)
 }
 /* The key of the page like this one that begins with the slot. */
 void walk_page_at(struct buf *out, struct bytes page, uint16_t slot);
-/* At the leader, in the page's database: appends it as a row (shard/rows.h). False: the view
+/* At the leader, in the page's database: appends it as a row (shard/remote_rows.h). False: the view
  * missed. */
 bool walk_page(struct view *v, struct bytes key, struct buf *out);
 

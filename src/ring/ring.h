@@ -1,5 +1,5 @@
 /* The cluster map: which nodes there are, which groups, and who holds what. Group 0 keeps it as
- * rows among its own data (shard/keys.h, KEYS_SYSTEM), so that it is replicated, snapshotted and
+ * rows among its own data (shard/key_layout.h, KEYS_SYSTEM), so that it is replicated, snapshotted and
  * moved like any state; every node holds a copy and learns newer rows from its peers
  * (node/fleet/ring.c). Pure.
  *

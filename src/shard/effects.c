@@ -1,6 +1,6 @@
 #include "shard/effects.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 void effects_put(struct buf *out, struct bytes key, struct bytes value)
 {

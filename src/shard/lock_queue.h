@@ -13,7 +13,7 @@
 #ifndef SYNOD_SHARD_LOCK_QUEUE_H
 #define SYNOD_SHARD_LOCK_QUEUE_H
 
-#include "shard/locks.h"
+#include "shard/lock_table.h"
 
 /* {0} is empty, and an empty queue owns no memory. */
 struct lock_queue {
@@ -40,7 +40,7 @@ struct lock_claim {
 /* Adds a claim with a copy of the request. The caller ends it with lock_queue_remove. */
 struct lock_claim *lock_queue_add(struct lock_queue *q, const struct lock_request *request,
                                   bool pops);
-/* Adds sound items (shard/locks.h) to a claim. */
+/* Adds sound items (shard/lock_table.h) to a claim. */
 void lock_queue_extend(struct lock_claim *claim, struct bytes items);
 void lock_queue_remove(struct lock_claim *claim); /* and frees it */
 

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 

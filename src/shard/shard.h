@@ -33,9 +33,9 @@
 #define SYNOD_SHARD_H
 
 #include "ring/slot.h"
-#include "shard/birth.h"
+#include "shard/metadata.h"
 #include "shard/sweep.h"
-#include "shard/tally.h"
+#include "shard/key_counts.h"
 #include "shard/view.h"
 #include "store/layers.h"
 
@@ -58,7 +58,7 @@ struct shard {
     uint64_t sealed; /* position of the SEAL that holds; 0: none */
     uint64_t wiped;  /* position of the last wipe that was applied since it was opened */
     uint64_t objid_base;
-    uint64_t installed;        /* as in its record (birth.h) */
+    uint64_t installed;        /* as in its record (metadata.h) */
     struct paxos_id config_id; /* the applied entry that brought `config`; {0, 0}: the founding */
     struct buf config;         /* as the node encoded it */
 
@@ -107,7 +107,7 @@ struct shard_options {
      * be NULL. */
     void (*system)(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
                    bool deleted);
-    /* The same of the row of a transaction (keys.h), of whole keys. */
+    /* The same of the row of a transaction (key_layout.h), of whole keys. */
     void (*txn)(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted);
     /* A valid entry that was just applied has a SNAP: the state as it is now is to be kept for so
      * long; 0: what was kept for this cut goes. Not of a witness. May be NULL. */
@@ -190,7 +190,7 @@ bool shard_unborn(const struct shard *s); /* a newborn waits for its flush */
 bool shard_system_each(struct shard *s,
                        void (*each)(void *ctx, struct bytes suffix, struct bytes value), void *ctx);
 
-/* The same for the rows of transactions (keys.h): their whole keys. */
+/* The same for the rows of transactions (key_layout.h): their whole keys. */
 bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, struct bytes value),
                      void *ctx);
 

@@ -11,7 +11,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <errno.h>
 

@@ -1,7 +1,7 @@
 #include "shard/sweep.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "shard/shard.h"
 
 #define CHUNK_ROWS     32   /* index rows in one evaluation */

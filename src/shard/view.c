@@ -5,8 +5,8 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
-#include "shard/locks.h"
+#include "shard/key_layout.h"
+#include "shard/lock_table.h"
 
 #include <stdlib.h>
 
@@ -371,7 +371,7 @@ void view_count(struct view *v, uint16_t slot, int64_t delta)
 }
 
 /* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
- * (shard/tally.h). The last database is the least likely to have a WATCH that it could disturb. */
+ * (shard/key_counts.h). The last database is the least likely to have a WATCH that it could disturb. */
 void view_prevent_wipe(struct view *v, uint16_t slot)
 {
     ASSERT(!v->alone);

@@ -8,7 +8,7 @@
  * that everything written at positions <= p is chosen and valid; entries at or below it may not be
  * dropped. A follower writes position p only when it applies p.
  *
- * Keys are full engine keys (shard/keys.h). All of a group's keys lie within its ranges [lo, hi),
+ * Keys are full engine keys (shard/key_layout.h). All of a group's keys lie within its ranges [lo, hi),
  * given at creation.
  *
  * Within one position calls count in their order: a put before a wipe of the same entry is wiped, a

@@ -5,7 +5,7 @@
 #include "node/node.h"
 #include "redis/command.h"
 #include "redis/outcome.h"
-#include "shard/locks.h"
+#include "shard/lock_table.h"
 
 typedef void node_asked(void *ctx, struct outcome got);
 /* call_ask of group 0, txn_run. */

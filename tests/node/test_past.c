@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "ring/ring.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "store/engine.h"
 
 static void write_some(struct cluster *c, uint32_t through, const char *value)

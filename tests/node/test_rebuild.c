@@ -1,7 +1,7 @@
 /* A replica whose state is not to be relied on gets that of a peer, without a client noticing; and
  * nothing goes that nobody else has. */
 #include "cluster.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define KEYS 50
 

@@ -3,7 +3,7 @@
 #include "redis/world.h"
 #include "base/prng.h"
 #include "redis/content.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 TEST(a_bit_of_a_long_string_costs_its_piece)
 {

@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "redis/elements.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define TWIN_MAX 4000
 

@@ -6,7 +6,7 @@
 #include "redis/fields.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 TEST(hset_counts_new_fields_and_the_last_value_of_a_name_wins)
 {

@@ -2,7 +2,7 @@
  * those that redis-server 7.0 answers; differential.py compares more of them. */
 #include "redis/world.h"
 #include "base/prng.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 static const char *const broken = "INVALIDOBJ Corrupted HLL object detected";
 static const char *const other = "WRONGTYPE Key is not a valid HyperLogLog string value.";

@@ -5,7 +5,7 @@
 #include "redis/job.h"
 #include "redis/job_record_of.h"
 #include "redis/txn.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdlib.h>
 

@@ -7,7 +7,7 @@
 #include "redis/scan.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 TEST(del_unlink_exists_and_touch_count_what_they_met)
 {

@@ -1,7 +1,7 @@
 /* Lists: what differential.py cannot see beside redis-server: how much a change writes, and that
  * long items and long lists stay whole. */
 #include "redis/world.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 TEST(a_change_of_a_long_list_writes_little)
 {

@@ -3,7 +3,7 @@
 #include "redis/world.h"
 #include "redis/once.h"
 #include "redis/user.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define OTHER "ERR this token was used for another request; nothing was done"
 #define BAD   "ERR not a request as nodes send them to each other"

@@ -2,7 +2,7 @@
  * why. */
 #include "redis/world.h"
 #include "ring/ring.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdlib.h>
 

@@ -1,7 +1,7 @@
 /* Streams: what differential.py cannot see beside redis-server: the clock, and how much a change
  * writes. */
 #include "redis/world.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 TEST(ids_come_from_the_clock_and_always_rise)
 {

@@ -5,7 +5,7 @@
 #include "base/prng.h"
 #include "redis/content.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 TEST(set_and_get_keep_any_bytes)
 {

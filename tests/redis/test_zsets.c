@@ -1,7 +1,7 @@
 /* Sorted sets: what differential.py cannot see beside redis-server 7.0: how much a change writes,
  * that a walk over a large set finds all, and what is newer. */
 #include "redis/world.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define MEMBERS 50000
 

@@ -8,7 +8,7 @@
 #include "redis/zset.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 void world_init(struct world *w)
 {

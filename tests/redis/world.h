@@ -93,7 +93,7 @@ void world_text(struct bytes reply, struct buf *out);
  * right; each collection has as many elements as its head says, and no element is without a
  * collection. */
 void world_check(struct world *w);
-/* Number of rows with this kind of key (shard/keys.h). */
+/* Number of rows with this kind of key (shard/key_layout.h). */
 size_t world_rows(const struct world *w, uint8_t kind);
 
 #define EXPECT_RUN(w, line, expected) assert_string_equal(world_run((w), (line)), (expected))

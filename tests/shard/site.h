@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "shard/snapshot.h"
 
 #include <errno.h>

@@ -5,7 +5,7 @@
 #include "../store/pool.h"
 #include "base/mem.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "shard/shard.h"
 
 #include <errno.h>

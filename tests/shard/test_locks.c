@@ -4,7 +4,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "shard/locks.h"
+#include "shard/lock_table.h"
 
 /* ---- the rules ---- */
 
@@ -348,7 +348,7 @@ static unsigned below(struct rig *r, unsigned bound)
     return (unsigned)prng_below(&r->random, bound);
 }
 
-/* One of OWNERS ids. Those of a pair have one hash in the table of owners (src/shard/locks.c). */
+/* One of OWNERS ids. Those of a pair have one hash in the table of owners (src/shard/lock_table.c). */
 static struct txn_id id_at(unsigned n)
 {
     uint64_t who = n / 8, seq = n / 2 % 4;

@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
-#include "shard/rows.h"
+#include "shard/remote_rows.h"
 
 /* ---- the truth: a value for each of a few keys, which are in order ---- */
 

@@ -9,7 +9,7 @@
 #include "redis/object.h"
 #include "redis/once.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "shard/shard.h"
 
 #include <errno.h>

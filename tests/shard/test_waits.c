@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
-#include "shard/waits.h"
+#include "shard/wait_table.h"
 
 #define KEYS    6
 #define CLASSES 3 /* 0: takes nothing */

@@ -9,7 +9,7 @@
 #include "redis/command.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 
@@ -278,7 +278,7 @@ static void call_free(struct call *c)
 
 /* ---- what it answered ---- */
 
-/* token, now, newest; then one range with the key's row in it, or without (shard/rows.h). */
+/* token, now, newest; then one range with the key's row in it, or without (shard/remote_rows.h). */
 static void take_locked(struct xask *a, struct bytes reply)
 {
     struct reader r = reader_of(reply);

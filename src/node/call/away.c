@@ -26,7 +26,7 @@
 #include "redis/object.h"
 #include "redis/txn.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 /* ---- rows lent to a command, until it ends ---- */
 

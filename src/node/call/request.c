@@ -21,7 +21,7 @@
 #include "redis/script.h"
 #include "redis/txn.h"
 #include "redis/types.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 #include "node/coord/read_ahead.h"
 #include "base/mem.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 void read_ahead_free(struct read_ahead *a)
 {

@@ -10,7 +10,7 @@
 #include "node/coord/txn.h"
 #include "redis/multi.h"
 #include "redis/types.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <strings.h>
 

@@ -7,7 +7,7 @@
 #include "node/coord/coord.h"
 #include "node/coord/txn_queue.h"
 #include "redis/txn.h"
-#include "shard/rows.h"
+#include "shard/remote_rows.h"
 #include "txn/twopc.h"
 
 struct item {

@@ -15,7 +15,7 @@
 #include "redis/once.h"
 #include "redis/script.h"
 #include "shard/effects.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define ROWS_MAX          (128u << 20) /* bytes that a transaction may read */
 #define WRITES_MAX        (256u << 20) /* ... or write */

@@ -7,7 +7,7 @@
 #define SYNOD_NODE_CORE_CORE_H
 
 #include "base/timer.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "base/map.h"
 #include "base/mutant.h"
 #include "base/prng.h"

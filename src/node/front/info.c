@@ -2,7 +2,7 @@
 #include "node/front/front.h"
 #include "base/mem.h"
 #include "redis/contain.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 #include <sys/resource.h>

@@ -1,7 +1,7 @@
 /* /metrics: what INFO says, so that the two cannot differ. Where the usual exporter of Redis has a
  * name for it, under that. */
 #include "node/front/front.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <stdio.h>
 

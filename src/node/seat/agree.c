@@ -1,4 +1,4 @@
-/* Replicas say with how far they are what they have applied, as one number (shard/birth.h). Two
+/* Replicas say with how far they are what they have applied, as one number (shard/metadata.h). Two
  * that have applied as much must have the same; one that has not holds other data than its group: a
  * bug, memory that lies, or a replica that voted after it had forgotten. It is rebuilt from a peer.
  */

@@ -5,7 +5,7 @@
 #include "redis/fields.h"
 #include "redis/once.h"
 #include "redis/stage.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define STEP_NS        500000u /* of estimated work: about 100 keys */
 #define COMMAND_NS     12000u  /* added to a step for each command: one key alone in its slot */

@@ -7,7 +7,7 @@
 #include "paxos/msg.h"
 #include "shard/lock_queue.h"
 #include "shard/shard.h"
-#include "shard/waits.h"
+#include "shard/wait_table.h"
 #include "shard/watch.h"
 #include "txn/freeze.h"
 
@@ -71,7 +71,7 @@ struct group_peer {
 #define GROUP_PEERS     (PAXOS_MEMBERS_MAX + 2)
 #define GROUP_STRANGERS 4
 
-/* What a request waits for at its group. (For a key to be written: shard/waits.h; for its reply to
+/* What a request waits for at its group. (For a key to be written: shard/wait_table.h; for its reply to
  * be safe: struct hold.) */
 enum cause {
     CAUSE_LEADER = 1,    /* one that serves its slot, here or within reach */

@@ -1,6 +1,6 @@
 /* The rules for requests that wait for locks at a group's leader (docs/TXN.md, "Waiting for
  * locks"): their order, when their claims stall, and when they abort a reader. The data structures
- * are in shard/locks.h and shard/lock_queue.h. */
+ * are in shard/lock_table.h and shard/lock_queue.h. */
 #include "base/mutant.h"
 #include "node/seat/seat.h"
 #include "redis/txn.h"

@@ -4,7 +4,7 @@
 #include "ring/slot.h"
 #include "paxos/msg.h"
 #include "redis/resp.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #define WITH_NOTICES 0x80 /* in a reply's status */
 

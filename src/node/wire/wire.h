@@ -88,7 +88,7 @@ struct wire_report {
 struct wire_state {
     uint32_t group;
     uint16_t replica; /* the sender's, in this group */
-    /* The replica's trail (shard/birth.h): its origin, its sum at `applied`, and at the last
+    /* The replica's trail (shard/metadata.h): its origin, its sum at `applied`, and at the last
      * multiple of SHARD_MARK_EVERY before (0: not known). */
     uint64_t origin, sum, mark;
     uint64_t chosen, applied, flushed, log_first;

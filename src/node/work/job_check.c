@@ -1,6 +1,6 @@
 /* What is left of jobs on a node (node.h), for those who check that nothing is. */
 #include "node/work/job.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "shard/shard.h"
 #include "store/layers.h"
 

@@ -6,8 +6,8 @@
  * INV-BIRTH-1: the slot ranges of an engine's replicas (LIVE and INSTALLING) are disjoint.
  * INV-BIRTH-2: the replica id in a group's record never falls; one that a tombstone (DEAD) names is
  * never used again. Whoever writes records checks both on the pool, and refuses. */
-#ifndef SYNOD_SHARD_BIRTH_H
-#define SYNOD_SHARD_BIRTH_H
+#ifndef SYNOD_SHARD_METADATA_H
+#define SYNOD_SHARD_METADATA_H
 
 #include "base/io.h"
 #include "paxos/paxos.h"

@@ -11,8 +11,8 @@
  * waits for nothing. "Earlier" is (start, id), which a transaction keeps when it is tried again.
  *
  * Iteration depends on the history of calls alone. All bytes are copied. */
-#ifndef SYNOD_SHARD_LOCKS_H
-#define SYNOD_SHARD_LOCKS_H
+#ifndef SYNOD_SHARD_LOCK_TABLE_H
+#define SYNOD_SHARD_LOCK_TABLE_H
 
 #include "base/buf.h"
 #include "base/map.h"

@@ -5,8 +5,8 @@
  * so all of them are woken. Whoever finds nothing comes again and has its old place.
  *
  * Iteration depends on the history of calls alone. */
-#ifndef SYNOD_SHARD_WAITS_H
-#define SYNOD_SHARD_WAITS_H
+#ifndef SYNOD_SHARD_WAIT_TABLE_H
+#define SYNOD_SHARD_WAIT_TABLE_H
 
 #include "base/buf.h"
 #include "base/map.h"

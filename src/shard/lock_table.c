@@ -1,4 +1,4 @@
-#include "shard/locks.h"
+#include "shard/lock_table.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"

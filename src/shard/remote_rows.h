@@ -3,8 +3,8 @@
  * coordinator asks the row's group for it and evaluates again.
  *
  * Known are single keys, and ranges in which there are no other rows than those known. */
-#ifndef SYNOD_SHARD_ROWS_H
-#define SYNOD_SHARD_ROWS_H
+#ifndef SYNOD_SHARD_REMOTE_ROWS_H
+#define SYNOD_SHARD_REMOTE_ROWS_H
 
 #include "shard/view.h"
 

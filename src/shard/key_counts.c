@@ -1,7 +1,7 @@
-#include "shard/tally.h"
+#include "shard/key_counts.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "shard/birth.h"
+#include "shard/metadata.h"
 
 void tally_deinit(struct tally *t)
 {

@@ -1,4 +1,4 @@
-#include "shard/waits.h"
+#include "shard/wait_table.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/list.h"

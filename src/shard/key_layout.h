@@ -18,14 +18,14 @@
  *                                   though the hash is not any more
  *   slot:2 '|' ms:8 kind:1 db:1 key an 'x' or a '{' of a database other than 0
  *   slot:2 0x80+db h48:6 key        meta in such a database
- *   0xffff 'a' group:4              a replica's applied record (shard/birth.h)
+ *   0xffff 'a' group:4              a replica's applied record (shard/metadata.h)
  *
  * Elements need no database: an object's id is that of no other. Numbers are big-endian. h48:
  * the upper 48 bits of hash64(key, 0): SCAN goes in hash order, which makes its cursor stateless.
  * objid: (the group's objid_base + the position of the creating entry)
  * << 16 | a count within it; unique in the slot for ever. */
-#ifndef SYNOD_SHARD_KEYS_H
-#define SYNOD_SHARD_KEYS_H
+#ifndef SYNOD_SHARD_KEY_LAYOUT_H
+#define SYNOD_SHARD_KEY_LAYOUT_H
 
 #include "base/buf.h"
 

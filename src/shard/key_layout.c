@@ -1,4 +1,4 @@
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 #include "base/hash.h"
 
 static void put_be(struct buf *out, uint64_t v, int size)

@@ -1,7 +1,7 @@
 /* How many live keys a group has in each database, and of these in each slot: DBSIZE needs the one,
  * a split the other. A database costs memory from its first count on. */
-#ifndef SYNOD_SHARD_TALLY_H
-#define SYNOD_SHARD_TALLY_H
+#ifndef SYNOD_SHARD_KEY_COUNTS_H
+#define SYNOD_SHARD_KEY_COUNTS_H
 
 #include "base/buf.h"
 
@@ -27,7 +27,7 @@ void tally_pend_wipe(struct tally *t);
 void tally_forget_pending(struct tally *t);
 /* Slots are added, without keys, or taken away with theirs. */
 void tally_resize(struct tally *t, uint16_t slot_hi);
-/* Appends the counts of the slots [lo, hi), as a record has them (shard/birth.h). */
+/* Appends the counts of the slots [lo, hi), as a record has them (shard/metadata.h). */
 void tally_encode(const struct tally *t, uint16_t lo, uint16_t hi, struct buf *out);
 int64_t tally_sum(const struct tally *t, uint16_t lo, uint16_t hi); /* of all databases */
 

@@ -8,12 +8,12 @@
  *
  * Valid: the state is known, the replica not 0, slot_lo < slot_hi <= 16384, counts name rising
  * databases and in each rising slots of the range, and nothing follows. */
-#include "shard/birth.h"
+#include "shard/metadata.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "ring/slot.h"
-#include "shard/keys.h"
+#include "shard/key_layout.h"
 
 #include <errno.h>
 #include <stdio.h>

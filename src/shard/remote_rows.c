@@ -1,4 +1,4 @@
-#include "shard/rows.h"
+#include "shard/remote_rows.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/map.h"
