@@ -1,7 +1,7 @@
 /* The program: `synod COMMAND ...`. Everything else is in the command's own file. */
 #include "cli/commands.h"
 #include "cli/options.h"
-#include "job/nursery.h"
+#include "job/fork_server.h"
 
 #include <signal.h>
 #include <stdio.h>

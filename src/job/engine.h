@@ -13,7 +13,7 @@
     (256u << 10) /* so much of a stream can always be fed where there is room */
 
 struct task_engine;
-struct nursery; /* job/nursery.h */
+struct nursery; /* job/fork_server.h */
 
 struct task_engine_options {
     const struct job_spec *spec; /* borrowed until task_engine_free */

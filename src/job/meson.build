@@ -1,5 +1,5 @@
 # Jobs: the machine of one, its records, its spec, and the stream that a task reads. Pure.
-job_lib = static_library('synod_job', 'job_state.c', 'job_plan.c', 'msg_record.c', 'msg_records.c', 'msg_spec.c', 'spec.c', include_directories: inc,
+job_lib = static_library('synod_job', 'job_state.c', 'job_plan.c', 'job_record.c', 'records.c', 'spec_codec.c', 'spec.c', include_directories: inc,
   dependencies: [base_dep])
 job_dep = declare_dependency(link_with: job_lib, dependencies: [base_dep])
 
@@ -10,12 +10,12 @@ luajit_renamed = custom_target('luajit_renamed',
 
 # What a task does with its records: the built-in queries, and users' Lua.
 task_lib = static_library('synod_task', 'aggregate.c', 'agg_numbers.c', 'agg_distinct.c', 'agg_quantiles.c', 'agg_histogram.c',
-  'agg_group.c', 'agg_rows.c', 'keytab.c', 'sorter.c', 'task_value.c', 'lua_sandbox.c', 'lua_task.c', 'task_run.c', luajit_renamed[1],
+  'agg_group.c', 'agg_rows.c', 'hash_table.c', 'sorter.c', 'task_value.c', 'lua_sandbox.c', 'lua_task.c', 'task_run.c', luajit_renamed[1],
   c_args: ['-include', luajit_renamed[1].full_path()], link_with: luajit_renamed[0],
   include_directories: inc, dependencies: [job_dep, luajit.partial_dependency(compile_args: true), libm])
 task_dep = declare_dependency(link_with: task_lib, dependencies: [job_dep, libm, cc.find_library('dl')])
 
 # The process that runs a task, and its parent's side.
-worker_lib = static_library('synod_worker', 'worker.c', 'nursery.c', 'worker_main.c', 'worker_sandbox.c', 'undump.c', 'engine.c', 'output.c', include_directories: inc,
+worker_lib = static_library('synod_worker', 'worker.c', 'fork_server.c', 'worker_main.c', 'worker_sandbox.c', 'restore_worker.c', 'engine.c', 'output.c', include_directories: inc,
   dependencies: [task_dep, rdb_dep, seccomp, threads])
 worker_dep = declare_dependency(link_with: worker_lib, dependencies: [task_dep, rdb_dep, seccomp])

@@ -1,7 +1,7 @@
 /* The parent's side of a worker. */
 #include "job/worker.h"
 #include "base/mem.h"
-#include "job/nursery.h"
+#include "job/fork_server.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -5,7 +5,7 @@
  *   to the worker     START   task, attempt, tasks, partitions (varints), reduces:1, spec (the
  * rest) INPUT   a piece of the input stream: records (records.h) for a map, pairs (task_value.h)
  * for a reduce; pieces may be cut anywhere END     no more input UNDUMP  in place of all these
- * (undump.h): now_ms:8, a payload of DUMP's; OUT or ERROR follows, and then it may be said again to
+ * (restore_worker.h): now_ms:8, a payload of DUMP's; OUT or ERROR follows, and then it may be said again to
  * the parent     OUT     partition (varint), then whole pairs PROGRESS  records, bytes of input,
  * bytes spilled (varints); once a second DONE    records, bytes of input, pairs and bytes of output
  * (varints). The last ERROR   one line of text. The last
@@ -46,7 +46,7 @@ enum worker_frame {
 int worker_main(void);
 
 struct worker;
-struct nursery; /* job/nursery.h */
+struct nursery; /* job/fork_server.h */
 
 struct worker_options {
     struct nursery *nursery; /* that it is born of */

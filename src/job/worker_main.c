@@ -1,6 +1,6 @@
 /* The worker's side: one attempt, from START to DONE or ERROR. */
 #include "job/task_run.h"
-#include "job/undump.h"
+#include "job/restore_worker.h"
 #include "job/worker.h"
 #include "job/worker_sandbox.h"
 #include "base/mem.h"
@@ -162,7 +162,7 @@ static bool decode_start(struct work *w)
 static bool begin(struct work *w, struct bytes payload)
 {
     const char *step;
-    /* By now it is the child of who wrote this, and not of the nursery's (nursery.h). */
+    /* By now it is the child of who wrote this, and not of the nursery's (fork_server.h). */
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     buf_append_bytes(&w->start, payload);
     if (!decode_start(w)) return fail(w, "the task came damaged, or from another version");

@@ -101,7 +101,7 @@ struct node_config {
     uint32_t clients_limit;  /* no more may be asked for; 0: a million */
     uint32_t job_slots;      /* attempts of jobs' tasks at once; 0: none */
     const char *job_dir;     /* where their unnamed files are made; NULL: outputs stay in memory */
-    const char *job_program; /* of a nursery of workers for users' Lua (job/nursery.h); NULL: Lua
+    const char *job_program; /* of a nursery of workers for users' Lua (job/fork_server.h); NULL: Lua
                                 runs in the node's own process */
     uint64_t snapshot_rate;  /* bytes a second of each snapshot that is sent; 0: no limit */
     size_t snapshot_chunk;   /* bytes of a chunk of one; 0: SNAPSHOT_CHUNK */

@@ -1,5 +1,5 @@
 /* The program that the tests start as a nursery of workers. */
-#include "job/nursery.h"
+#include "job/fork_server.h"
 
 int main(void)
 {

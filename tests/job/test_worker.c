@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "job/aggregate.h"
-#include "job/nursery.h"
+#include "job/fork_server.h"
 #include "job/task_value.h"
 #include "job/worker_sandbox.h"
 

@@ -1,7 +1,7 @@
 #include "worker_rig.h"
 #include "test.h"
 #include "base/mem.h"
-#include "job/nursery.h"
+#include "job/fork_server.h"
 #include "job/task_value.h"
 
 #include <poll.h>

@@ -6,7 +6,7 @@
 #undef client
 
 #include "base/prng.h"
-#include "job/nursery.h"
+#include "job/fork_server.h"
 #include "job/task_value.h"
 #include "node/work/task.h"
 #include "redis/cut.h"

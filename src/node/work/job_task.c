@@ -2,8 +2,8 @@
 #include "node/work/task.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "job/nursery.h"
-#include "job/undump.h"
+#include "job/fork_server.h"
+#include "job/restore_worker.h"
 #include "ring/slot.h"
 
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "job/nursery.h"
+#include "job/fork_server.h"
 #include "base/mem.h"
 #include "job/worker.h"
 

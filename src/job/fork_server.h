@@ -5,8 +5,8 @@
  * A worker that is born is a child of this process all the same (which becomes a subreaper:
  * PR_SET_CHILD_SUBREAPER), to be killed and waited for by it. The nursery starts with the first
  * birth, is started again if it is gone, and ends with its parent. */
-#ifndef SYNOD_JOB_NURSERY_H
-#define SYNOD_JOB_NURSERY_H
+#ifndef SYNOD_JOB_FORK_SERVER_H
+#define SYNOD_JOB_FORK_SERVER_H
 
 #include <stddef.h>
 #include <sys/types.h>

@@ -1,15 +1,15 @@
 /* Values that clients RESTORE, in Redis's dump format (rdb/read.h), are read by a process that has
  * locked itself in: strangers made them, and the format has a record. One process reads a thousand
  * of them, then another one takes over. */
-#ifndef SYNOD_JOB_UNDUMP_H
-#define SYNOD_JOB_UNDUMP_H
+#ifndef SYNOD_JOB_RESTORE_WORKER_H
+#define SYNOD_JOB_RESTORE_WORKER_H
 
 #include "base/buf.h"
 
 #define UNDUMP_MAX (32u << 20) /* bytes of a value's commands */
 
 struct undumper;
-struct nursery; /* job/nursery.h */
+struct nursery; /* job/fork_server.h */
 
 /* nursery: that its processes are born of; NULL: it reads them itself, for simulations. */
 struct undumper *undumper_new(struct nursery *n);

@@ -1,7 +1,7 @@
-#include "job/undump.h"
+#include "job/restore_worker.h"
 
 #include "base/mem.h"
-#include "job/nursery.h"
+#include "job/fork_server.h"
 #include "job/worker.h"
 #include "rdb/read.h"
 
