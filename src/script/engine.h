@@ -6,7 +6,7 @@
  * INV-SCRIPT-1: what a script can reach is as it was before the run, whatever the run before did.
  * INV-SCRIPT-2: a run that must end (a view that missed, a limit) ends: nothing in Lua catches it.
  * INV-SCRIPT-3: a run that ends by an error leaves no effects in the view.
- * INV-SCRIPT-4: a run that was given a guess for a reply (scout.c) ends with a view that missed.
+ * INV-SCRIPT-4: a run that was given a guess for a reply (key_discovery.c) ends with a view that missed.
  *
  * Threading: the reactor's. */
 #ifndef SYNOD_SCRIPT_ENGINE_H

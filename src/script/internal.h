@@ -2,9 +2,9 @@
  *   engine.c   the state, a run, its limits      cache.c    code that was met, by hash and by SHA1
  *   sandbox.c  what scripts can reach            api.c      redis.call and the other redis.*
  *   convert.c  replies to Lua values and back    library.c  what a library registers
- *   guard.c    Lua's functions, made safe        match.c    string.find and its like
- *   scout.c    which keys a run will come to
- *   json.c, msgpack.c, pack.c, bit.c  cjson, cmsgpack, struct, bit
+ *   safe_stdlib.c    Lua's functions, made safe        match.c    string.find and its like
+ *   key_discovery.c    which keys a run will come to
+ *   json.c, msgpack.c, struct.c, bit.c  cjson, cmsgpack, struct, bit
  *
  * Lua's stack does not grow by itself: who pushes more than LUA_MINSTACK values asks first. */
 #ifndef SYNOD_SCRIPT_INTERNAL_H
@@ -142,7 +142,7 @@ void sandbox_begin(struct script_engine *e, lua_State *L, const struct cmd_args 
 bool sandbox_push_hidden(lua_State *L, int at);
 void sandbox_push_list(lua_State *L, const struct cmd_args *a);
 
-/* guard.c: replaces functions in Lua's libraries, which are open. */
+/* safe_stdlib.c: replaces functions in Lua's libraries, which are open. */
 void guard_libraries(lua_State *L);
 
 /* api.c */
@@ -150,7 +150,7 @@ void api_push(lua_State *L); /* the table `redis` */
 /* Raises {err = text}, without a place. */
 int api_error(lua_State *L, const char *text);
 
-/* scout.c */
+/* key_discovery.c */
 void scout_begin(struct scout *s);                                             /* with each run */
 void scout_note(struct scout *s, const struct command *c, struct bytes reply); /* it was done */
 /* The view has missed as the command's keys were announced. True: the run goes on all the same,
@@ -170,7 +170,7 @@ void library_push(struct script_engine *e, lua_State *L);
 bool library_describe(struct script_runner *r, struct bytes code, struct buf *functions,
                       struct buf *error);
 
-/* json.c, msgpack.c, pack.c, bit.c, match.c: push a table of functions. */
+/* json.c, msgpack.c, struct.c, bit.c, match.c: push a table of functions. */
 void json_begin(struct json_options *o);
 void json_push(lua_State *L);
 void msgpack_push(lua_State *L);

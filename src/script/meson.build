@@ -1,5 +1,5 @@
 # Lua scripts and functions over views: one Lua 5.1 state, which its owner hands to the views.
 script_lib = static_library('synod_script',
-  'engine.c', 'cache.c', 'sandbox.c', 'guard.c', 'api.c', 'scout.c', 'convert.c', 'library.c', 'json.c', 'msgpack.c', 'pack.c', 'bit.c', 'match.c',
+  'engine.c', 'cache.c', 'sandbox.c', 'safe_stdlib.c', 'api.c', 'key_discovery.c', 'convert.c', 'library.c', 'json.c', 'msgpack.c', 'struct.c', 'bit.c', 'match.c',
   include_directories: inc, dependencies: [base_dep, redis_dep, lua, libm])
 script_dep = declare_dependency(link_with: script_lib, dependencies: [base_dep, redis_dep, lua, libm])

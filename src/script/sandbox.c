@@ -1,6 +1,6 @@
 /* What scripts can reach: the names of Redis's Lua, and no others. Every table of it is behind a
  * *proxy*, an empty table that reads through and refuses to be written, so nothing a script does is
- * there in the next run (INV-SCRIPT-1). What passes by metatables is guarded (guard.c).
+ * there in the next run (INV-SCRIPT-1). What passes by metatables is guarded (safe_stdlib.c).
  *
  * Nothing here makes userdata, so no script has a finalizer: none of it runs inside the collector,
  * or after its run. */

@@ -28,7 +28,7 @@
 #define NEAR_BYTES        (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
 #define WALK_AT_ONCE      64                 /* groups, of a MiB each at most */
 #define GUESS_AFTER       4   /* keys that a script has used: who needs few gets just those */
-#define GUESS_TIMES       16u /* as many locks may be asked for, on a guess (script/scout.c) */
+#define GUESS_TIMES       16u /* as many locks may be asked for, on a guess (script/key_discovery.c) */
 
 /* A key that was only to be read is written to: it has expired, and whoever meets it deletes it.
  * Looks at the effects from `from` on. UINT32_MAX: none. */
