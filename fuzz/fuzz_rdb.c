@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "rdb/code.h"
+#include "rdb/format.h"
 #include "rdb/read.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

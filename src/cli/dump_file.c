@@ -1,7 +1,7 @@
 #include "cli/dump_file.h"
 
 #include "cli/options.h"
-#include "rdb/code.h"
+#include "rdb/format.h"
 
 #include <errno.h>
 #include <fcntl.h>

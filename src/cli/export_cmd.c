@@ -6,7 +6,7 @@
 #include "cli/commands.h"
 #include "cli/exporter.h"
 #include "cli/link.h"
-#include "rdb/code.h"
+#include "rdb/format.h"
 
 #include <poll.h>
 #include <signal.h>

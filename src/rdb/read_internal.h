@@ -2,7 +2,7 @@
 #ifndef SYNOD_RDB_READ_INTERNAL_H
 #define SYNOD_RDB_READ_INTERNAL_H
 
-#include "rdb/code.h"
+#include "rdb/format.h"
 #include "rdb/pack.h"
 #include "rdb/read.h"
 

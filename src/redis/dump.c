@@ -1,6 +1,6 @@
 #include "redis/dump.h"
 
-#include "rdb/code.h"
+#include "rdb/format.h"
 #include "redis/collection.h"
 #include "redis/content.h"
 #include "redis/fields.h"

@@ -1,4 +1,4 @@
-/* Values in Redis's dump format (rdb/code.h), with encodings that Redis 7.0 reads: for DUMP, and
+/* Values in Redis's dump format (rdb/format.h), with encodings that Redis 7.0 reads: for DUMP, and
  * for who saves a snapshot. A collection may come in parts, one behind the other. */
 #ifndef SYNOD_REDIS_DUMP_H
 #define SYNOD_REDIS_DUMP_H

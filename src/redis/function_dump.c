@@ -1,6 +1,6 @@
 /* The payload of FUNCTION DUMP, as Redis 7.0 writes it, so that libraries move between the two: per
- * library 0xf5 and its code, a string; then version and sum, as behind any dump (rdb/code.h). */
-#include "rdb/code.h"
+ * library 0xf5 and its code, a string; then version and sum, as behind any dump (rdb/format.h). */
+#include "rdb/format.h"
 #include "redis/script.h"
 
 #define FOOTER 10

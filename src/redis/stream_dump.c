@@ -1,7 +1,7 @@
 /* A stream in Redis's dump format (rdb/stream.c has it piece by piece), as 7.0 writes it. */
 #include "redis/stream_dump.h"
 
-#include "rdb/code.h"
+#include "rdb/format.h"
 #include "rdb/pack.h"
 #include "redis/stream_rows.h"
 

@@ -1,4 +1,4 @@
-#include "rdb/code.h"
+#include "rdb/format.h"
 
 #include <lzf.h>
 #include <stdio.h>

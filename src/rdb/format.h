@@ -13,8 +13,8 @@
  *
  * The payload of DUMP is  type:1  value  version:2  CRC64:8. Values: read.c, pack.h, stream.c.
  * Nothing here trusts a byte of it. */
-#ifndef SYNOD_RDB_CODE_H
-#define SYNOD_RDB_CODE_H
+#ifndef SYNOD_RDB_FORMAT_H
+#define SYNOD_RDB_FORMAT_H
 
 #include "base/buf.h"
 
