@@ -3,7 +3,7 @@
  * agree; sizes stay within the input. */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/resp.h"
+#include "redis/protocol/resp.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,6 +1,6 @@
 /* A file of users. What is taken must give the very same rights once it has been through the
  * cluster map, for it is kept as text. */
-#include "redis/users.h"
+#include "redis/acl/users.h"
 
 #include <stdlib.h>
 

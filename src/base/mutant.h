@@ -67,7 +67,7 @@ enum mutant {
     MUTANT_BORN_EARLY = 63,      /* what a split bore is opened before the engine has its record */
     MUTANT_NO_TOMBSTONE = 64,    /* a dropped replica leaves no tombstone */
     MUTANT_INSTALL_NO_WIPE = 65, /* an install leaves what was there before */
-    /* nodes that come and go (src/node, src/redis/ring.c) */
+    /* nodes that come and go (src/node, src/redis/internal/cluster_map.c) */
     MUTANT_TOMBSTONE_IGNORED = 70, /* a replica that died here is made again under its id */
     MUTANT_DROP_BEFORE_MAP = 71,   /* a replica goes once its own configuration lacks it */
     MUTANT_VOTE_UNCAUGHT = 72,     /* a learner becomes a voter whatever it has */
@@ -81,9 +81,9 @@ enum mutant {
     MUTANT_HEIR_UNFLUSHED =
         81, /* what was taken over is forgotten before the heir has it on disk */
     MUTANT_WITNESS_FORGETS = 82, /* the log lets go of what only a witness could tell a member */
-    /* transactions (src/redis/multi.c) */
+    /* transactions (src/redis/command/multi.c) */
     MUTANT_WATCH_UNNOTED = 90, /* writes in transactions leave no trace for WATCH */
-    /* transactions over groups (src/txn, src/redis/txn.c, src/node) */
+    /* transactions over groups (src/txn, src/redis/internal/participant.c, src/node) */
     MUTANT_TXN_TOKEN = 91,     /* G1: an owner is taken for the one that another leader had */
     MUTANT_TXN_PREPARED = 92,  /* G3: who was said not to be prepared may still be */
     MUTANT_TXN_FORGOTTEN = 93, /* G4: what the anchor does not know is told as aborted */
@@ -106,7 +106,7 @@ enum mutant {
     /* READONLY connections (src/node) */
     MUTANT_STALE_FORGETS = 109,   /* a replica answers although the client saw, or wrote, more */
     MUTANT_STALE_UNDECIDED = 118, /* ... although what the client wrote is only prepared there */
-    /* cuts of the whole database (src/txn, src/redis/cut.c, src/node) */
+    /* cuts of the whole database (src/txn, src/redis/internal/db_snapshot.c, src/node) */
     MUTANT_CUT_READS = 110,     /* replies to reads are not held */
     MUTANT_CUT_ONE_PHASE = 111, /* a group lets go once its own SNAP is applied */
     MUTANT_CUT_UNHELD = 112,    /* a leader that holds nothing (any more) says that it does */
@@ -114,10 +114,10 @@ enum mutant {
     MUTANT_CUT_UNDECIDED = 115, /* what is prepared everywhere in the cut counts only if decided */
     MUTANT_CUT_SLOTS = 116,     /* nobody looks whether the groups have all slots */
     MUTANT_CUT_STALE = 117,     /* READONLY replicas go on while a group is held */
-    /* exactly-once requests (src/redis/once.c) */
+    /* exactly-once requests (src/redis/command/idempotency.c) */
     MUTANT_ONCE_UNKEPT = 104, /* an answer is not kept with what was done */
     MUTANT_ONCE_UNREAD = 105, /* a coordinator does not look whether it was done */
-    /* jobs (src/job, src/redis/job.c, src/node/job_*.c) */
+    /* jobs (src/job, src/redis/internal/job.c, src/node/job_*.c) */
     MUTANT_JOB_ANY_ATTEMPT = 120,    /* J1: what an attempt of an older owner reports counts */
     MUTANT_JOB_REDUCE_EARLY = 121,   /* J3: reduces start before all maps' winners are on record */
     MUTANT_JOB_DROP_EARLY = 122,     /* J5: staging is dropped before the end is on record */

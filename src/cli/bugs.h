@@ -1,10 +1,10 @@
-/* The server's policy for bugs in commands (redis/contain.h): contains and logs failed assertions,
+/* The server's policy for bugs in commands (redis/command/contain.h): contains and logs failed assertions,
  * and plants faults for tests. The callbacks run on any thread that evaluates commands. */
 #ifndef SYNOD_CLI_BUGS_H
 #define SYNOD_CLI_BUGS_H
 
 #include "base/log_level.h"
-#include "redis/contain.h"
+#include "redis/command/contain.h"
 
 typedef void bugs_log(void *ctx, enum log_level level, const char *line);
 

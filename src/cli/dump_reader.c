@@ -3,7 +3,7 @@
 
 #include "cli/options.h"
 #include "job/worker_sandbox.h"
-#include "redis/command.h"
+#include "redis/command/command.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -218,7 +218,7 @@ static bool limits(struct parse *p)
                  "expected TIME, CPU, MEMORY, SPILL or OUTPUT, and a number");
 }
 
-/* An id as people see it (redis/cut.h). */
+/* An id as people see it (redis/internal/db_snapshot.h). */
 static bool snapshot(struct parse *p)
 {
     static const char of[] =

@@ -45,7 +45,7 @@ struct node_settings {
     bool (*set)(void *ctx, const struct bytes *const *value, char *error, size_t error_size);
 };
 
-struct containment; /* redis/contain.h */
+struct containment; /* redis/command/contain.h */
 
 struct node_config {
     const char *listen;                  /* where clients connect, "host:port" */

@@ -79,7 +79,7 @@ struct ring_settings {
     uint32_t next_group; /* the lowest group id never given out */
     uint16_t next_node;
     uint8_t level;
-    uint16_t events;     /* notify-keyspace-events (redis/events.h) */
+    uint16_t events;     /* notify-keyspace-events (redis/command/notify.h) */
     uint32_t grace_ms;   /* DOWN for longer is GONE */
     uint32_t moves_max;  /* groups that change members at once */
     uint64_t split_keys; /* a group with more keys than this is split; 0: never */
@@ -89,7 +89,7 @@ struct ring_settings {
 
 struct ring_users {
     uint64_t epoch;
-    struct bytes list; /* redis/users.h; borrowed from what was decoded */
+    struct bytes list; /* redis/acl/users.h; borrowed from what was decoded */
 };
 
 /* ---- rows as bytes (docs/FORMAT.md) ---- */

@@ -1,12 +1,12 @@
 /* The table `redis`. */
 #include "base/mem.h"
-#include "redis/notice.h"
-#include "redis/walk.h"
-#include "redis/user.h"
-#include "redis/events.h"
+#include "redis/command/message.h"
+#include "redis/command/scan_txn.h"
+#include "redis/acl/user.h"
+#include "redis/command/notify.h"
 #include "script/internal.h"
-#include "redis/database.h"
-#include "redis/gate.h"
+#include "redis/command/database.h"
+#include "redis/command/admission.h"
 
 #include <stdio.h>
 #include <string.h>

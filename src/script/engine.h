@@ -12,7 +12,7 @@
 #ifndef SYNOD_SCRIPT_ENGINE_H
 #define SYNOD_SCRIPT_ENGINE_H
 
-#include "redis/script.h"
+#include "redis/command/script.h"
 
 enum script_log { SCRIPT_LOG_DEBUG, SCRIPT_LOG_VERBOSE, SCRIPT_LOG_NOTICE, SCRIPT_LOG_WARNING };
 

@@ -4,7 +4,7 @@
  * The table of what is registered, name -> {callback, flags, description}, is in Lua's registry
  * while the library is being run. */
 #include "base/assert.h"
-#include "redis/script.h"
+#include "redis/command/script.h"
 #include "script/internal.h"
 
 #include <string.h>

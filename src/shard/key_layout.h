@@ -2,19 +2,19 @@
  * keys are one range, so that a group, a slot that moves, a snapshot and a drop are ranges.
  *
  *   slot 0 0x01 suffix              a row of the cluster map: group 0 alone has them
- *   slot:2 0x02 who:8 seq:8         a transaction's record (redis/txn.h), in the group's first slot
- *   slot 0 0x03 suffix              scripts and functions (redis/script.h): group 0 alone
- *   slot 0 0x04 suffix              jobs (redis/job.h): group 0 alone. A wipe forgets them
+ *   slot:2 0x02 who:8 seq:8         a transaction's record (redis/internal/participant.h), in the group's first slot
+ *   slot 0 0x03 suffix              scripts and functions (redis/command/script.h): group 0 alone
+ *   slot 0 0x04 suffix              jobs (redis/internal/job.h): group 0 alone. A wipe forgets them
  *   slot:2 'm' h48:6 key            meta: type, expiry, and a string's bytes or a collection's head
- *                                   (redis/object.h)
- *   slot:2 'o' token                what was answered to the request with this token (redis/once.h)
+ *                                   (redis/encoding/object.h)
+ *   slot:2 'o' token                what was answered to the request with this token (redis/command/idempotency.h)
  *   slot:2 's' objid:8 member       an element of a collection
  *   slot:2 'x' ms:8 key             to be expired at ms (present exactly while the meta of key has
  *                                   this expiry)
  *   slot:2 'y' ms:8 token           the same for the answer to this token
  *   slot:2 'z' ms:8 objid:8         the same for a string's bytes that no key has yet
- *                                   (redis/content.h)
- *   slot:2 '{' ms:8 key             the same for fields of a hash (redis/fields.h); it may be there
+ *                                   (redis/encoding/string_value.h)
+ *   slot:2 '{' ms:8 key             the same for fields of a hash (redis/encoding/fields.h); it may be there
  *                                   though the hash is not any more
  *   slot:2 '|' ms:8 kind:1 db:1 key an 'x' or a '{' of a database other than 0
  *   slot:2 0x80+db h48:6 key        meta in such a database
@@ -33,7 +33,7 @@
 #define KEYS_TXN         0x02
 #define KEYS_SCRIPT      0x03
 #define KEYS_JOB         0x04
-#define KEYS_PAGE        0x05 /* these two are never stored: redis/walk.h, redis/stage.h */
+#define KEYS_PAGE        0x05 /* these two are never stored: redis/command/scan_txn.h, redis/internal/staged_copy.h */
 #define KEYS_COPY        0x06
 #define KEYS_META        'm'
 #define KEYS_ONCE        'o'

@@ -42,7 +42,7 @@
 #define SHARD_BATCH_MAX   (1u << 20)  /* effects of one entry, before the last command is added */
 #define SHARD_EFFECTS_MAX (48u << 20) /* effects of one command */
 /* The highest objid_base + position at which objects are created. Object ids must stay below 2^63
- * (redis/made.h); the gap up to 2^47 is for transactions that are already prepared. */
+ * (redis/internal/write_set.h); the gap up to 2^47 is for transactions that are already prepared. */
 #define SHARD_OBJID_POSITION_MAX ((1ull << 47) - (1ull << 40))
 #define SHARD_OBJECTS_MAX        0xffffu /* collections one entry may create */
 #define SHARD_MARKS              8
@@ -153,7 +153,7 @@ enum shard_result {
     SHARD_FAILED,  /* nothing happened; the engine failed to read */
     SHARD_REFUSED, /* nothing happened; the view's `refused` says why. *saw is set */
 };
-/* What is evaluated: `run` reads and writes the view (a command of redis/command.h, as the node
+/* What is evaluated: `run` reads and writes the view (a command of redis/command/command.h, as the node
  * wraps it). sees_all: what it read cannot be told by keys (DBSIZE, KEYS), so it saw everything
  * pending. */
 struct shard_task {

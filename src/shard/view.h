@@ -37,7 +37,7 @@ enum view_refusal {
     VIEW_ALLOWED,
     VIEW_EFFECTS_TOO_LARGE,
     VIEW_REPLY_TOO_LARGE,
-    VIEW_ANSWER_TOO_LARGE,   /* to be kept for a token (redis/once.h) */
+    VIEW_ANSWER_TOO_LARGE,   /* to be kept for a token (redis/command/idempotency.h) */
     VIEW_PATTERN_TOO_COSTLY, /* view_meters.glob is exhausted */
     VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns is beyond its limit */
     VIEW_FOREIGN,            /* a key outside [slot_lo, slot_hi), read or written */
@@ -47,17 +47,17 @@ enum view_refusal {
     VIEW_LOCKED, /* set by the runner: a transaction has a key that was touched; once it is free */
     VIEW_NO_RUN_IDS, /* a collection needs a run id that the cluster's level does not allow */
     VIEW_NO_OBJIDS,  /* the group has used all object ids */
-    VIEW_WAITS,  /* there is nothing for it yet: once one of its keys is written (redis/await.h) */
+    VIEW_WAITS,  /* there is nothing for it yet: once one of its keys is written (redis/command/blocking.h) */
     VIEW_MEMORY, /* the command needs more working memory than memory_max */
-    VIEW_INTERNAL_ERROR, /* a command failed an assertion; discard the view (redis/contain.h) */
+    VIEW_INTERNAL_ERROR, /* a command failed an assertion; discard the view (redis/command/contain.h) */
 };
 
 struct view;
 struct effect;        /* shard/effects.h */
-struct script_runner; /* redis/script.h */
-struct content_ahead; /* redis/content.h */
-struct made_ahead;    /* redis/made.h */
-struct containment;   /* redis/contain.h */
+struct script_runner; /* redis/command/script.h */
+struct content_ahead; /* redis/encoding/string_value.h */
+struct made_ahead;    /* redis/internal/write_set.h */
+struct containment;   /* redis/command/contain.h */
 
 typedef bool view_each(void *ctx, struct bytes key, struct bytes value);
 
@@ -83,13 +83,13 @@ struct view_write { /* offsets into effects */
 struct view_meters {
     struct glob_meter glob; /* the patterns of its commands */
     uint64_t script_ns;     /* charged for the Lua code that it has run (script/engine.c) */
-    int64_t audience_steps; /* of matching its messages against subscriptions (redis/notice.h) */
+    int64_t audience_steps; /* of matching its messages against subscriptions (redis/command/message.h) */
 };
 
 struct view {
     struct view_source source;
     int64_t now_ms;
-    uint8_t db; /* the database that keys are of now (redis/database.h); 0 after view_begin */
+    uint8_t db; /* the database that keys are of now (redis/command/database.h); 0 after view_begin */
     uint8_t databases;    /* how many there are; after view_begin, as many as can be */
     bool mixed;           /* at a leader: the group has had another database than 0, or a token */
     uint64_t dbs_written; /* a bit for each in which something was written */
@@ -123,7 +123,7 @@ struct view {
     void *touch_ctx;
     struct containment *containment; /* NULL after view_begin: all assertions are fatal */
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
-    struct buf notices;              /* what is published once this is done (redis/notice.h) */
+    struct buf notices;              /* what is published once this is done (redis/command/message.h) */
     const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */
     bool tells_reads;                /* scripts do, by notices */
     bool interactive;                /* its commands come one by one: BEGIN */
@@ -131,7 +131,7 @@ struct view {
     bool coordinates;                /* its source is what groups have handed to a transaction */
     bool watches_hold;               /* what an EXEC watches was found unchanged */
     bool scripted;                   /* a script calls the command */
-    uint16_t events;  /* of keys, that are among them (redis/events.h); 0 after view_begin */
+    uint16_t events;  /* of keys, that are among them (redis/command/notify.h); 0 after view_begin */
     struct buf facts; /* ... of the command that runs */
     uint32_t guesses; /* set by `touch` as it says no: so many more keys it would take on a guess */
 

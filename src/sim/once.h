@@ -1,4 +1,4 @@
-/* Askers: clients on the clients' host whose requests have tokens (redis/once.h), and who ask
+/* Askers: clients on the clients' host whose requests have tokens (redis/command/idempotency.h), and who ask
  * again, here and there and also when they need not, until they are answered. Each has two counters
  * and a collection (sim/twin.h) to itself, in different groups mostly, and so knows every answer
  * beforehand: after n requests that were answered a counter is n, not more and not less. Another

@@ -1,7 +1,7 @@
 #include "sim/twin.h"
 
 #include "base/mem.h"
-#include "redis/reply.h"
+#include "redis/protocol/reply.h"
 #include "sim/reply.h"
 
 #include <inttypes.h>

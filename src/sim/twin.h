@@ -3,7 +3,7 @@
  * client knows beforehand what any command must be answered.
  *
  * How many members there may be, and how long their names are, is drawn. Of long ones few fit in a
- * row (redis/elements.h), so that a few hundred make several levels of rows. */
+ * row (redis/encoding/counted_map.h), so that a few hundred make several levels of rows. */
 #ifndef SYNOD_SIM_TWIN_H
 #define SYNOD_SIM_TWIN_H
 

@@ -18,7 +18,7 @@ struct cut_hold {
     uint64_t cut; /* 0: nothing is held */
     uint64_t since, until;
     uint64_t position; /* of its SNAP, once that is applied; 0: not yet */
-    struct bytes rows; /* the caller's: who is prepared or decided there (redis/cut.h) */
+    struct bytes rows; /* the caller's: who is prepared or decided there (redis/internal/db_snapshot.h) */
     bool snapped;      /* `position` and `rows` are known */
     uint64_t over;     /* the last cut that was let go of, or was called off before it came */
     uint64_t rests_until, last_ns;

@@ -1,5 +1,5 @@
 /* The explorer of cuts: the real coordinator (txn/db_snapshot.h), the real hold and commands of a group's
- * leader (txn/freeze.h, redis/cut.h) and the real coordinator of a transaction (txn/twopc.h), with
+ * leader (txn/freeze.h, redis/internal/db_snapshot.h) and the real coordinator of a transaction (txn/twopc.h), with
  * everything around them modelled small.
  *
  * Two groups, each a log: entries are pending, then chosen, all at once; another leader keeps any
@@ -28,7 +28,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "redis/cut.h"
+#include "redis/internal/db_snapshot.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "txn/twopc.h"

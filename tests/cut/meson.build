@@ -1,6 +1,6 @@
 # The explorer of cuts, with the bugs that it must find planted in what it explores.
 cut_explorer = executable('cut_explorer', 'explorer.c', files('../../src/txn/twopc.c', '../../src/txn/db_snapshot.c', '../../src/txn/freeze.c',
-  '../../src/redis/cut.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
+  '../../src/redis/internal/db_snapshot.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])
 
 # Exhaustive within these bounds.

@@ -2,8 +2,8 @@
 
 #include "base/mem.h"
 #include "node/wire/wire.h"
-#include "redis/fields.h"
-#include "redis/resp.h"
+#include "redis/encoding/fields.h"
+#include "redis/protocol/resp.h"
 #include "ring/ring.h"
 
 static void on_fatal(void *ctx, const char *why)

@@ -3,8 +3,8 @@
 #define SYNOD_TESTS_NODE_NODE_ASKS_H
 
 #include "node/node.h"
-#include "redis/command.h"
-#include "redis/outcome.h"
+#include "redis/command/command.h"
+#include "redis/protocol/reply_parse.h"
 #include "shard/lock_table.h"
 
 typedef void node_asked(void *ctx, struct outcome got);

@@ -2,7 +2,7 @@
  * before the first command. */
 #include "cluster.h"
 
-#include "redis/types.h"
+#include "redis/command/tables.h"
 
 #include <stdlib.h>
 

@@ -6,7 +6,7 @@
 
 #include "base/prng.h"
 #include "redis/grammar.h"
-#include "redis/resp.h"
+#include "redis/protocol/resp.h"
 
 #define SEEDS        40
 #define CHOICE_BYTES 8000

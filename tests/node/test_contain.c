@@ -1,9 +1,9 @@
-/* A failed assertion in a data command fails only its request (redis/contain.h), wherever the
+/* A failed assertion in a data command fails only its request (redis/command/contain.h), wherever the
  * command is evaluated. Keys a and b are in groups 3 and 0 of four. */
 #include "cluster.h"
 
 #include "base/assert.h"
-#include "redis/contain.h"
+#include "redis/command/contain.h"
 
 #include <sys/resource.h>
 #include <sys/wait.h>

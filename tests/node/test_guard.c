@@ -4,7 +4,7 @@
 #include "node/core/core.h"
 #include "node/wire/proof.h"
 #include "node/wire/wire.h"
-#include "redis/script.h"
+#include "redis/command/script.h"
 
 #define NOAUTH    "-NOAUTH Authentication required.\r\n"
 #define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled.\r\n"

@@ -4,9 +4,9 @@
 #include "cluster.h"
 #include "node_asks.h"
 
-#include "redis/job.h"
+#include "redis/internal/job.h"
 #include "redis/job_record_of.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 
 /* Nobody owns these jobs: the tests say what an owner would. Prototypes, for the linker gives them
  * these names. */

@@ -9,7 +9,7 @@
 #include "job/fork_server.h"
 #include "job/task_value.h"
 #include "node/work/task.h"
-#include "redis/cut.h"
+#include "redis/internal/db_snapshot.h"
 
 #include <sys/mount.h>
 #include <sys/vfs.h>

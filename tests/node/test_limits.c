@@ -3,7 +3,7 @@
 #include "cluster.h"
 #include "node_asks.h"
 
-#include "redis/users.h"
+#include "redis/acl/users.h"
 #include "ring/ring.h"
 #include "shard/shard.h"
 

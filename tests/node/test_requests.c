@@ -9,7 +9,7 @@
 #include "node/wire/identity.h"
 #include "node/wire/wire.h"
 #include "node_asks.h"
-#include "redis/content.h"
+#include "redis/encoding/string_value.h"
 #include "ring/slot.h"
 
 static bool starts(struct bytes s, const char *text)

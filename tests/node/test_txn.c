@@ -3,7 +3,7 @@
 #include "cluster.h"
 
 #include "base/prng.h"
-#include "redis/fields.h"
+#include "redis/encoding/fields.h"
 #include "ring/ring.h"
 
 /* Slots 15495, 3300, 7365, 11298: of four groups, all of them apart. */

@@ -1,5 +1,5 @@
-/* Transactions that walk over all keys (redis/walk.h), or copy more than an entry holds
- * (redis/stage.h). Keys a, b, c, d are of four groups. */
+/* Transactions that walk over all keys (redis/command/scan_txn.h), or copy more than an entry holds
+ * (redis/internal/staged_copy.h). Keys a, b, c, d are of four groups. */
 #include "cluster.h"
 #include "node_asks.h"
 

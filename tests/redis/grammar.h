@@ -8,7 +8,7 @@
 #ifndef SYNOD_TESTS_REDIS_GRAMMAR_H
 #define SYNOD_TESTS_REDIS_GRAMMAR_H
 
-#include "redis/command.h"
+#include "redis/command/command.h"
 
 #define GRAMMAR_ROWS_MAX 1024
 

@@ -1,6 +1,6 @@
 /* Prints the reference page made from the command table; with a path, checks that the file there is
  * that page, and that no command is missing from it. */
-#include "redis/command.h"
+#include "redis/command/command.h"
 
 #include <ctype.h>
 #include <stdio.h>

@@ -1,9 +1,9 @@
 #include "redis/session.h"
 #include "base/mem.h"
-#include "redis/events.h"
+#include "redis/command/notify.h"
 #include "redis/heap.h"
-#include "redis/multi.h"
-#include "redis/walk.h"
+#include "redis/command/multi.h"
+#include "redis/command/scan_txn.h"
 #include "redis/world.h"
 #include "script/engine.h"
 
@@ -88,7 +88,7 @@ static struct bytes run(struct session *s, const struct cmd_args *a)
     return reply;
 }
 
-/* A transaction, in the form in which a node sends it to a leader (redis/multi.h). */
+/* A transaction, in the form in which a node sends it to a leader (redis/command/multi.h). */
 static void run_transaction(struct session *s)
 {
     struct buf item[BATCH_MAX] = {0};

@@ -2,7 +2,7 @@
  * not have, strings in pieces, and what a change costs. */
 #include "redis/world.h"
 #include "base/prng.h"
-#include "redis/content.h"
+#include "redis/encoding/string_value.h"
 #include "shard/key_layout.h"
 
 TEST(a_bit_of_a_long_string_costs_its_piece)

@@ -3,7 +3,7 @@
  * checked. */
 #include "test.h"
 #include "base/mem.h"
-#include "redis/elements.h"
+#include "redis/encoding/counted_map.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 

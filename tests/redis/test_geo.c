@@ -1,6 +1,6 @@
 /* Places: what differential.py cannot see beside redis-server: that a search looks wherever
  * something may be, also where Redis does not, and which keys GEORADIUS has. */
-#include "redis/earth.h"
+#include "redis/encoding/geohash.h"
 #include "redis/world.h"
 #include "base/prng.h"
 

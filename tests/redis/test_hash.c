@@ -3,7 +3,7 @@
 #include "redis/world.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "redis/fields.h"
+#include "redis/encoding/fields.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"

@@ -114,7 +114,7 @@ static struct bytes value_of_a(struct world *w, struct buf *room)
 {
     const struct buf *value = &w->rows[0].value;
     buf_clear(room);
-    buf_append(room, value->data + 2, value->size - 2); /* redis/object.h */
+    buf_append(room, value->data + 2, value->size - 2); /* redis/encoding/object.h */
     return buf_bytes(room);
 }
 

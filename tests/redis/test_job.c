@@ -1,10 +1,10 @@
 /* The rows of jobs where they are evaluated: what each command changes, and what it refuses. */
 #include "redis/world.h"
 #include "base/prng.h"
-#include "redis/cut.h"
-#include "redis/job.h"
+#include "redis/internal/db_snapshot.h"
+#include "redis/internal/job.h"
 #include "redis/job_record_of.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 #include "shard/key_layout.h"
 
 #include <stdlib.h>

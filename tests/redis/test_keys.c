@@ -1,10 +1,10 @@
 /* Keys of any type: existence, expiry, renaming and copying, and the walks over the key space. */
-#include "redis/collection.h"
+#include "redis/encoding/collection.h"
 #include "redis/world.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "redis/scan.h"
+#include "redis/command/scan.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"

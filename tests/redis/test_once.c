@@ -1,8 +1,8 @@
 /* Exactly-once requests where they are evaluated: the first answer comes again, and nothing is done
  * a second time. */
 #include "redis/world.h"
-#include "redis/once.h"
-#include "redis/user.h"
+#include "redis/command/idempotency.h"
+#include "redis/acl/user.h"
 #include "shard/key_layout.h"
 
 #define OTHER "ERR this token was used for another request; nothing was done"

@@ -1,8 +1,8 @@
 /* Replies, byte by byte, in both versions. */
 #include "test.h"
 #include "base/prng.h"
-#include "redis/outcome.h"
-#include "redis/reply.h"
+#include "redis/protocol/reply_parse.h"
+#include "redis/protocol/reply.h"
 
 #include <inttypes.h>
 #include <math.h>

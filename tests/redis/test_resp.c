@@ -3,8 +3,8 @@
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "redis/reply.h"
-#include "redis/resp.h"
+#include "redis/protocol/reply.h"
+#include "redis/protocol/resp.h"
 
 /* Parses a copy of exactly this size, so that a sanitizer sees an overrun. The arguments are put
  * into `out`, each behind a '|'. */

@@ -3,7 +3,7 @@
 #include "redis/world.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "redis/content.h"
+#include "redis/encoding/string_value.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
 

@@ -1,8 +1,8 @@
 /* The command table: its rows are sound, every name is found, COMMAND and HELP say what the rows
  * say. */
 #include "redis/world.h"
-#include "redis/docs.h"
-#include "redis/types.h"
+#include "redis/command/docs.h"
+#include "redis/command/tables.h"
 
 typedef void row_each(const struct command *c);
 

@@ -1,5 +1,5 @@
 /* The explorer of transactions over groups: the real coordinator (txn/twopc.h) and the real commands
- * that it asks of groups (redis/txn.h), with everything around them modelled small.
+ * that it asks of groups (redis/internal/participant.h), with everything around them modelled small.
  *
  * A world is some groups of one key each (a log, a leader's lock table: explorer_group.c), some
  * transactions, each with its coordinator (or commands of one group), what these ask of groups,
@@ -249,7 +249,7 @@ static void put_effects(uint32_t t, uint32_t g, struct buf *out)
     if (old.size)
         buf_append_bytes(&value, old);
     else
-        buf_append(&value, "\1\0", 2); /* a string that does not expire (redis/object.h) */
+        buf_append(&value, "\1\0", 2); /* a string that does not expire (redis/encoding/object.h) */
     buf_u8(&value, letter_of(t));
     effects_put(out, group_meta(g), buf_bytes(&value));
     buf_deinit(&value);

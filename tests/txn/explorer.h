@@ -4,7 +4,7 @@
 #define SYNOD_TEST_TXN_EXPLORER_H
 
 #include "base/buf.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 #include "txn/twopc.h"
 
 enum { GROUPS = 3, TXNS = 3, ASKS = 36, PENDING = 10, CELLS = 1 + TXNS };

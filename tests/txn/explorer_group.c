@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "redis/command.h"
+#include "redis/command/command.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
@@ -297,7 +297,7 @@ static void take_locked(struct xask *a, struct bytes reply)
     a->got = SESSION_LIVE;
 }
 
-/* GET: as the row that it was read from (redis/object.h). */
+/* GET: as the row that it was read from (redis/encoding/object.h). */
 static void take_value(struct xask *a, struct bytes reply)
 {
     struct buf row = {0};

@@ -1,6 +1,6 @@
 /* What is too large for one entry of the log goes there piece by piece, ahead of its command: a
- * long string that is its argument (redis/content.h), or the new objects among effects that were
- * made elsewhere (redis/made.h). Others' entries, heartbeats and votes pass between. One piece at a
+ * long string that is its argument (redis/encoding/string_value.h), or the new objects among effects that were
+ * made elsewhere (redis/internal/write_set.h). Others' entries, heartbeats and votes pass between. One piece at a
  * time, the next once the last is applied and, where others are served too, as long again after
  * that: they have half of the disk.
  *
@@ -8,9 +8,9 @@
  * after another leadership, or elsewhere, it begins again. */
 #include "base/mem.h"
 #include "node/call/request.h"
-#include "redis/content.h"
-#include "redis/made.h"
-#include "redis/txn.h"
+#include "redis/encoding/string_value.h"
+#include "redis/internal/write_set.h"
+#include "redis/internal/participant.h"
 
 struct ahead {
     uint32_t group, era; /* for which all this is */

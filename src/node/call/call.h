@@ -1,6 +1,6 @@
 /* call: whoever wants something of a group makes a call. It is done at the group's leader, here or
  * on another node; it waits while there is none; and it is sent again for as long as it is certain
- * that it was not done. Its answer is a status and a value (redis/outcome.h).
+ * that it was not done. Its answer is a status and a value (redis/protocol/reply_parse.h).
  *
  * For all rooms above `seat`. A command waits here, in request_evaluate (request.c): for a leader,
  * for keys that a transaction has locked, for the disk, for room.
@@ -10,8 +10,8 @@
 #ifndef SYNOD_NODE_CALL_CALL_H
 #define SYNOD_NODE_CALL_CALL_H
 
-#include "redis/command.h"
-#include "redis/outcome.h"
+#include "redis/command/command.h"
+#include "redis/protocol/reply_parse.h"
 
 struct node;
 struct request;

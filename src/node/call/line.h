@@ -3,7 +3,7 @@
 #define SYNOD_NODE_CALL_LINE_H
 
 #include "node/hall/hall.h"
-#include "redis/resp.h"
+#include "redis/protocol/resp.h"
 
 struct answer { /* one a command, in order */
     struct hold hold;

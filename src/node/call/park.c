@@ -1,8 +1,8 @@
 /* At a leader: a SYNOD AWAIT that finds nothing waits in the key table until one of its keys is
- * written (redis/await.h, front/block.c). */
+ * written (redis/command/blocking.h, front/block.c). */
 #include "node/call/request.h"
 #include "base/hash.h"
-#include "redis/await.h"
+#include "redis/command/blocking.h"
 
 void park_note_age(struct request *q)
 {

@@ -5,7 +5,7 @@
 #include "node/call/call.h"
 #include "node/call/line.h"
 #include "node/call/timeout.h"
-#include "redis/gate.h"
+#include "redis/command/admission.h"
 
 struct call_hooks {
     bool (*keeps)(struct request *r); /* a client's has its reply. True: it waits for another one */
@@ -30,7 +30,7 @@ struct request {
     uint8_t state;
     uint8_t version; /* RESP */
     uint8_t db;      /* that it begins in */
-    uint32_t ticket; /* of who asks (redis/users.h) */
+    uint32_t ticket; /* of who asks (redis/acl/users.h) */
     uint8_t cause;   /* WAITING: for what (enum cause) */
     bool writes;
     bool gone;     /* the asker is gone: drop the reply */

@@ -1,9 +1,9 @@
 /* Where a command belongs: its keys, their slots, their group. */
 #include "node/call/request.h"
-#include "redis/multi.h"
-#include "redis/once.h"
-#include "redis/scan.h"
-#include "redis/script.h"
+#include "redis/command/multi.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/scan.h"
+#include "redis/command/script.h"
 
 /* The script's code, where the command runs one by itself. */
 static bool code_of(const struct command *cmd, const struct cmd_args *a, struct bytes *code)

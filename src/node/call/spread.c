@@ -7,7 +7,7 @@
 #include "node/call/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/scan.h"
+#include "redis/command/scan.h"
 
 #include <stdio.h>
 
@@ -129,7 +129,7 @@ static void scan_begin(struct request *p)
     scan_next(p);
 }
 
-/* Adds what a group gave (redis/scan.c). Where one cannot be asked the page ends before it. */
+/* Adds what a group gave (redis/command/scan.c). Where one cannot be asked the page ends before it. */
 static void scan_add(struct request *p, struct outcome got)
 {
     struct outcome place, looked, keys;

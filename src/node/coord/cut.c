@@ -5,7 +5,7 @@
 #include "node/coord/coord.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/cut.h"
+#include "redis/internal/db_snapshot.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

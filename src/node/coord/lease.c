@@ -5,7 +5,7 @@
  * that no message would release: those of a coordinator that died before it wrote the row, those
  * that missed a DROP, and those that a restarted node pinned again while it replayed its log. */
 #include "node/coord/coord.h"
-#include "redis/cut.h"
+#include "redis/internal/db_snapshot.h"
 
 #define POLL_EVERY (1000 * MS)
 

@@ -8,8 +8,8 @@
  * without looking is not done outside of it. */
 #include "base/mem.h"
 #include "node/coord/txn.h"
-#include "redis/multi.h"
-#include "redis/types.h"
+#include "redis/command/multi.h"
+#include "redis/command/tables.h"
 #include "shard/key_layout.h"
 
 #include <strings.h>

@@ -4,7 +4,7 @@
 #define SYNOD_NODE_COORD_SNAPSHOT_H
 
 #include "node/node.h"
-#include "redis/cut.h"
+#include "redis/internal/db_snapshot.h"
 
 /* Into how many ranges a part is divided if the whole snapshot is to be about `wanted`: the same
  * for all who ask. And the k-th: [*lo, *hi). */
@@ -39,7 +39,7 @@ enum snapshot_result {
 };
 #define SNAPSHOT_VALUE_MAX (64u << 20)
 
-/* A piece: what cut_read (redis/cut.h) finds from *place on, where it begins at
+/* A piece: what cut_read (redis/internal/db_snapshot.h) finds from *place on, where it begins at
  * scan_slot_place(slot_lo) or where the last one ended; SNAPSHOT_END: *place is CUT_PLACE_END
  * now. Keys that had expired are not given. Blocks for the disk: on any thread, one at a time. */
 enum snapshot_result snapshot_piece(struct snapshot_stream *s, uint64_t *place,

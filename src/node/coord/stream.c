@@ -5,7 +5,7 @@
 #include "base/mutant.h"
 #include "node/coord/read_ahead.h"
 #include "node/coord/coord.h"
-#include "redis/scan.h"
+#include "redis/command/scan.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -5,11 +5,11 @@
  * A try that ends because somebody else has its keys, or because a leader changed, is followed by
  * another with a new id and the same age, so that it wins in the end. */
 #include "node/coord/txn.h"
-#include "redis/walk.h"
+#include "redis/command/scan_txn.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/once.h"
-#include "redis/script.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/script.h"
 
 #include <inttypes.h>
 

@@ -6,7 +6,7 @@
 
 #include "node/coord/coord.h"
 #include "node/coord/txn_queue.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 #include "shard/remote_rows.h"
 #include "txn/twopc.h"
 
@@ -114,7 +114,7 @@ void transaction_plan_keys(struct transaction *t);
 void transaction_plan_more(struct transaction *t);
 /* While it is evaluated: another key, or more of one, in this round. */
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode);
-/* ... all keys of the group that has this page (redis/walk.h). */
+/* ... all keys of the group that has this page (redis/command/scan_txn.h). */
 void transaction_plan_walk(struct transaction *t, struct bytes page);
 /* Returns the group's part, which is added without keys if there is none. */
 uint32_t transaction_plan_group(struct transaction *t, uint32_t group);
@@ -173,7 +173,7 @@ static inline bool transaction_follows(const struct transaction *t)
     return t->r->client && request_follows(t->r->client, t->r);
 }
 
-/* txn_copy.c: makes the copy that this row asks for (redis/stage.h), and evaluates again. */
+/* txn_copy.c: makes the copy that this row asks for (redis/internal/staged_copy.h), and evaluates again. */
 void transaction_copy(struct transaction *t, struct bytes row);
 
 /* txn_stall.c: releases the locks of a transaction that waits too long for one group. */

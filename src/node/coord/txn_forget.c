@@ -3,7 +3,7 @@
  * the way, with a leader or this node, the anchor's leader finds by its age (txn_leader.c). */
 #include "node/coord/txn.h"
 #include "base/mem.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 
 #define FORGET_AFTER (20 * MS)
 #define FORGET_BYTES 4096 /* of ids: no longer than that is waited */

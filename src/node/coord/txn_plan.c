@@ -2,9 +2,9 @@
  * groups they are. */
 #include "base/mem.h"
 #include "node/coord/txn.h"
-#include "redis/multi.h"
-#include "redis/needs.h"
-#include "redis/once.h"
+#include "redis/command/multi.h"
+#include "redis/acl/required.h"
+#include "redis/command/idempotency.h"
 
 #include <stdlib.h>
 

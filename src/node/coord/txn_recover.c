@@ -3,7 +3,7 @@
 #include "node/coord/coord.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 
 #define GONE_AFTER  (300 * MS)   /* what a coordinator left that is not there any more */
 #define SLOW_AFTER  (15000 * MS) /* ... that is: longer than it tries itself (txn.c) */

@@ -1,5 +1,5 @@
 /* TXN STATUS id: what the leaders of all groups, and this node if it coordinates it, know of one
- * transaction over groups. Each group is asked for itself (redis/txn.h, STATE); who does not answer
+ * transaction over groups. Each group is asked for itself (redis/internal/participant.h, STATE); who does not answer
  * within ASK_TIME is named, for a group without a leader is just where a transaction hangs. */
 #include "base/mem.h"
 #include "node/coord/txn.h"

@@ -14,7 +14,7 @@
 #include "node/core/clock.h"
 #include "node/core/group_log.h"
 #include "node/core/parts.h"
-#include "redis/database.h"
+#include "redis/command/database.h"
 #include "ring/ring.h"
 #include "store/wal.h"
 

@@ -6,7 +6,7 @@
 #include "base/rate_limit.h"
 #include "base/map.h"
 #include "base/histogram.h"
-#include "redis/users.h"
+#include "redis/acl/users.h"
 #include "script/engine.h"
 
 struct ailment {

@@ -1,4 +1,4 @@
-/* Who a client is. What it may then do is the gate's to say (redis/gate.h). */
+/* Who a client is. What it may then do is the gate's to say (redis/command/admission.h). */
 #include "node/front/front.h"
 #include "base/hash.h"
 

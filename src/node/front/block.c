@@ -1,4 +1,4 @@
-/* Clients that wait until there is something under a key (redis/await.h).
+/* Clients that wait until there is something under a key (redis/command/blocking.h).
  *
  * That a client waits, for what, since when and until when is known by the node that it is
  * connected to, and there alone. A command that was answered nil, and may wait, is kept; the
@@ -21,8 +21,8 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "redis/await.h"
-#include "redis/events.h"
+#include "redis/command/blocking.h"
+#include "redis/command/notify.h"
 
 #define AGAIN_AFTER (20 * MS)  /* where a group could not be asked */
 #define SCAN_FOR    (200 * MS) /* groups that do not answer by then have nothing */

@@ -1,9 +1,9 @@
-/* What a client asks: the command is found, passes the gate (redis/gate.h), and is queued, answered
+/* What a client asks: the command is found, passes the gate (redis/command/admission.h), and is queued, answered
  * by the node itself (local.c), or sent to its groups (send.c). */
 #include "node/front/local.h"
 #include "base/assert.h"
 #include "base/crash.h"
-#include "redis/await.h"
+#include "redis/command/blocking.h"
 
 #define UNREAD_MAX (8u << 10) /* bytes of replies for one client, beyond the memory budget */
 

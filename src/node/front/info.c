@@ -1,7 +1,7 @@
 /* INFO: the sections and fields that Redis's tools read, with true values or none. */
 #include "node/front/front.h"
 #include "base/mem.h"
-#include "redis/contain.h"
+#include "redis/command/contain.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>

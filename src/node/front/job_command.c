@@ -4,7 +4,7 @@
 #include "node/work/job_internal.h"
 #include "node/front/local.h"
 #include "node/front/front.h"
-#include "redis/script.h"
+#include "redis/command/script.h"
 
 #include <inttypes.h>
 #include <stdio.h>

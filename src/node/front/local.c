@@ -5,7 +5,7 @@
 #include "node/front/front.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/command.h"
+#include "redis/command/command.h"
 
 #include <stdio.h>
 #include <stdlib.h>

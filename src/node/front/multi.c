@@ -1,14 +1,14 @@
 /* MULTI, EXEC, DISCARD, WATCH, UNWATCH. Commands are queued here, at the client's node; EXEC sends
- * them to the leader of their group as one command (redis/multi.h), where they are evaluated
+ * them to the leader of their group as one command (redis/command/multi.h), where they are evaluated
  * together and become one entry of its log; those of several groups are evaluated here (txn.c).
  * What the node answers by itself (PING) is answered when EXEC comes, and travels as a reply. */
 #include "node/front/front.h"
 #include "base/mem.h"
 #include "base/sha1.h"
-#include "redis/multi.h"
-#include "redis/once.h"
-#include "redis/txn.h"
-#include "redis/types.h"
+#include "redis/command/multi.h"
+#include "redis/command/idempotency.h"
+#include "redis/internal/participant.h"
+#include "redis/command/tables.h"
 
 #include <string.h>
 
@@ -16,7 +16,7 @@
 #define GROWTH_MAX   (8u << 20)  /* bytes that replies of this node may add to them */
 #define COUNT_MAX    (RESP_ARGS_MAX - 3)
 #define WATCH_MAX    (4u << 20) /* bytes of what a connection watches: they travel with its EXEC */
-#define WATCH_OF_KEY 32         /* at most, without the key itself (redis/multi.h) */
+#define WATCH_OF_KEY 32         /* at most, without the key itself (redis/command/multi.h) */
 
 struct multi {
     bool on, broken; /* broken: a command was refused, so EXEC will be */
@@ -24,7 +24,7 @@ struct multi {
     bool selects;
     uint8_t selected; /* by the last SELECT among them */
     uint32_t count;
-    struct buf items;   /* blobs, as in redis/multi.h */
+    struct buf items;   /* blobs, as in redis/command/multi.h */
     struct buf watches; /* what EXEC sends of them */
 };
 

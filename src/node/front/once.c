@@ -1,10 +1,10 @@
-/* IDEMPOTENT: a request with a token (redis/once.h), as a client asks it. What only reads is done
+/* IDEMPOTENT: a request with a token (redis/command/idempotency.h), as a client asks it. What only reads is done
  * as if it had none. */
 #include "node/front/front.h"
 #include "base/mem.h"
-#include "redis/multi.h"
-#include "redis/once.h"
-#include "redis/script.h"
+#include "redis/command/multi.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/script.h"
 
 static void once_send(struct client *c, struct bytes token, const struct cmd_args *request,
                       struct reply *out)

@@ -5,12 +5,12 @@
  *   'r' round:8 · heard:8 · flags:1     that was all, up to this round of the sender's; and it has
  *                                       all up to that one of the receiver's. 1: publishers are to
  *                                       wait; 2: it has clients that cache
- *   'n' a notice (redis/notice.h)
+ *   'n' a notice (redis/command/message.h)
  *   's' blob                            keys that were written (node->stale)
  *
  * A new connection begins with all counts. Until they have come its node gets every notice. */
 #include "node/front/front.h"
-#include "redis/events.h"
+#include "redis/command/notify.h"
 #include "base/mem.h"
 
 #define FRAME_BYTES (32u << 10)

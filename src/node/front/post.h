@@ -11,7 +11,7 @@
 #define SYNOD_NODE_FRONT_POST_H
 
 #include "node/call/request.h"
-#include "redis/notice.h"
+#include "redis/command/message.h"
 
 #define LISTENER_BEHIND_MAX (32u << 20) /* bytes that wait for a subscriber: then it is cut off */
 

@@ -1,6 +1,6 @@
 /* SUBSCRIBE, UNSUBSCRIBE and their like; PUBSUB. `what` of a row is the kind of its topics. */
 #include "node/front/local.h"
-#include "redis/events.h"
+#include "redis/command/notify.h"
 
 #define PATTERN_MAX 1024u  /* bytes: each notice is held against each pattern */
 #define NAMES_MAX   10000u /* in one command */

@@ -1,12 +1,12 @@
 /* RESTORE, at the node that a client is connected to: its payload becomes the commands that make
- * the value (redis/dump.h), in a process that has nothing to lose (job/restore_worker.h). Meanwhile the
+ * the value (redis/types/dump.h), in a process that has nothing to lose (job/restore_worker.h). Meanwhile the
  * client's command stays unread, and comes again, as with scripts. */
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/front/front.h"
 #include "node/work/task.h"
 #include "rdb/read.h"
-#include "redis/dump.h"
+#include "redis/types/dump.h"
 
 struct undumping {
     struct list link; /* node->undumps */

@@ -1,5 +1,5 @@
 /* EVALSHA and FCALL, at the node that a client is connected to: the command that travels carries
- * the code (redis/script.h). What is not known here is asked of group 0, which has all that was
+ * the code (redis/command/script.h). What is not known here is asked of group 0, which has all that was
  * loaded; meanwhile the client's command stays unread, and comes again (client.c).
  *
  * A body never changes, so one that is known is used. Libraries do change: what this node knows of
@@ -8,7 +8,7 @@
 #include "node/front/front.h"
 #include "base/mem.h"
 #include "base/sha1.h"
-#include "redis/script.h"
+#include "redis/command/script.h"
 
 #include <stdlib.h>
 
@@ -208,7 +208,7 @@ static enum script_resolved resolve_function(struct client *c, struct bytes *nam
         return SCRIPT_STALL;
     }
     if (!found) {
-        /* The leader runs the text after a line feed as the library's code (redis/script.h), so
+        /* The leader runs the text after a line feed as the library's code (redis/command/script.h), so
          * none may come from the client. Without one it answers "Function not found". */
         const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
         if (line_feed) name->size = (size_t)(line_feed - name->data);

@@ -5,8 +5,8 @@
 #include "base/assert.h"
 #include "base/crash.h"
 #include "node/call/last_reply.h"
-#include "redis/await.h"
-#include "redis/events.h"
+#include "redis/command/blocking.h"
+#include "redis/command/notify.h"
 
 static struct request *make_request(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, const struct group *g, int32_t slot)

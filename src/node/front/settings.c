@@ -1,6 +1,6 @@
 /* CONFIG: what can be seen and changed of a running node. */
 #include "node/front/local.h"
-#include "redis/events.h"
+#include "redis/command/notify.h"
 #include "base/mem.h"
 
 struct setting {

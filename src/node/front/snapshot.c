@@ -4,8 +4,8 @@
 #include "base/mem.h"
 #include "node/front/local.h"
 #include "node/front/front.h"
-#include "redis/dump.h"
-#include "redis/scan.h"
+#include "redis/types/dump.h"
+#include "redis/command/scan.h"
 
 #include <stdio.h>
 

@@ -1,10 +1,10 @@
 #include "node/seat/expire.h"
 #include "node/seat/seat.h"
 #include "base/mem.h"
-#include "redis/content.h"
-#include "redis/fields.h"
-#include "redis/once.h"
-#include "redis/stage.h"
+#include "redis/encoding/string_value.h"
+#include "redis/encoding/fields.h"
+#include "redis/command/idempotency.h"
+#include "redis/internal/staged_copy.h"
 #include "shard/key_layout.h"
 
 #define STEP_NS        500000u /* of estimated work: about 100 keys */
@@ -43,7 +43,7 @@ void expiry_free(struct node *n)
 
 /* ---- deleting ---- */
 
-/* Reading an expired key or token deletes it (redis/object.h). This is a sweep_fn. */
+/* Reading an expired key or token deletes it (redis/encoding/object.h). This is a sweep_fn. */
 static bool delete_due(void *ctx, struct view *v, struct bytes row)
 {
     struct keys_due due = keys_due_of(row);

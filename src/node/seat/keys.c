@@ -4,9 +4,9 @@
 #include "node/seat/seat.h"
 #include "shard/key_layout.h"
 #include "shard/effects.h"
-#include "redis/multi.h"
-#include "redis/once.h"
-#include "redis/txn.h"
+#include "redis/command/multi.h"
+#include "redis/command/idempotency.h"
+#include "redis/internal/participant.h"
 
 void seat_wake(struct group *g, struct bytes key)
 {

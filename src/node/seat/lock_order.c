@@ -3,7 +3,7 @@
  * are in shard/lock_table.h and shard/lock_queue.h. */
 #include "base/mutant.h"
 #include "node/seat/seat.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 
 #define SLOW_HOLDER      (500 * MS)  /* a claim stalls behind an owner that began this long ago */
 #define READER_IDLE      (1000 * MS) /* a reader without a command for this long is idle */

@@ -8,7 +8,7 @@
 #define SYNOD_NODE_SEAT_LOCK_ORDER_H
 
 #include "node/seat/group.h"
-#include "redis/command.h"
+#include "redis/command/command.h"
 
 /* Returns true if locks_take will grant the request now; owners in its way have then been aborted.
  * If there is a claim already, the claim's copy of the request is used. */

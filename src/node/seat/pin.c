@@ -8,7 +8,7 @@
  * pin's own deadline then matters only while group 0 cannot be reached. */
 #include "node/seat/seat.h"
 #include "base/mem.h"
-#include "redis/cut.h"
+#include "redis/internal/db_snapshot.h"
 
 /* A pin outlives its lease by this much, so that the node learns of a last-moment renewal even if
  * group 0 has a failover just then. */

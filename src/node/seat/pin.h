@@ -27,7 +27,7 @@ void pins_free(struct group *g);                           /* the node ends */
 struct pin *pin_find(const struct group *g, uint64_t cut); /* NULL: none */
 void pin_end(struct pin *p);
 /* Extends the pins of live snapshots and releases the others. `leases` is group 0's reply
- * (redis/cut.h, LEASES) to a request that was sent at `asked_at`, in the node's time. */
+ * (redis/internal/db_snapshot.h, LEASES) to a request that was sent at `asked_at`, in the node's time. */
 void pins_apply_leases(struct group *g, struct bytes leases, uint64_t asked_at);
 
 #endif

@@ -2,15 +2,15 @@
  * what is applied. */
 #include "node/seat/seat.h"
 #include "base/assert.h"
-#include "redis/walk.h"
-#include "redis/await.h"
-#include "redis/content.h"
-#include "redis/cut.h"
-#include "redis/job.h"
-#include "redis/multi.h"
-#include "redis/once.h"
-#include "redis/script.h"
-#include "redis/txn.h"
+#include "redis/command/scan_txn.h"
+#include "redis/command/blocking.h"
+#include "redis/encoding/string_value.h"
+#include "redis/internal/db_snapshot.h"
+#include "redis/internal/job.h"
+#include "redis/command/multi.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/script.h"
+#include "redis/internal/participant.h"
 
 #define AWAY_NS   (10000 * MS) /* on another thread: as long as an answer is waited for */
 #define ROOM_STEP 8u           /* what a reply may take, that took more than its room */

@@ -3,7 +3,7 @@
  * among them. Weights are halved every ten seconds. */
 #include "node/seat/seat.h"
 #include "base/hash.h"
-#include "redis/multi.h"
+#include "redis/command/multi.h"
 
 #include <stdlib.h>
 

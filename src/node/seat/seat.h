@@ -191,7 +191,7 @@ struct run_options {
     uint8_t db;
     bool block; /* read the disk rather than miss */
     size_t room;
-    uint32_t ticket;                /* of who asks (redis/users.h) */
+    uint32_t ticket;                /* of who asks (redis/acl/users.h) */
     uint64_t writer;                /* seat_writer; 0: no client */
     bool lengthy;                   /* it is known to take long: RAN_LONG as soon as may be */
     bool brief;                     /* RAN_LONG unless it is light (slice_light) */

@@ -9,7 +9,7 @@
 #include "node/seat/seat.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 
 #include <stdio.h>
 

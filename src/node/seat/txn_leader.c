@@ -1,12 +1,12 @@
 /* Transactions over groups, at the leader of one of their groups: what of it is in memory alone:
- * its locks. What is asked of a group, and what is kept in it: redis/txn.h. */
+ * its locks. What is asked of a group, and what is kept in it: redis/internal/participant.h. */
 #include "base/assert.h"
-#include "redis/walk.h"
+#include "redis/command/scan_txn.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/seat/seat.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 
 #define WALK_WAIT                                                                                  \
     (200 * MS) /* for all keys of a group, while the writers of others wait for it                 \

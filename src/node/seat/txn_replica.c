@@ -3,7 +3,7 @@
  * Kept from the first such question on until the replica leads, or is another one. */
 #include "base/mutant.h"
 #include "node/seat/seat.h"
-#include "redis/txn.h"
+#include "redis/internal/participant.h"
 
 /* Where transactions over groups go on, each write of the log keeps their keys locked. */
 #define HURRY_FOR (50 * MS)

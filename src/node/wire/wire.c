@@ -3,7 +3,7 @@
 #include "base/hash.h"
 #include "ring/slot.h"
 #include "paxos/msg.h"
-#include "redis/resp.h"
+#include "redis/protocol/resp.h"
 #include "shard/key_layout.h"
 
 #define WITH_NOTICES 0x80 /* in a reply's status */

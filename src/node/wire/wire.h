@@ -15,7 +15,7 @@
 #include "node/wire/value.h"
 #include "paxos/lease.h"
 #include "paxos/paxos.h"
-#include "redis/command.h"
+#include "redis/command/command.h"
 
 #define WIRE_VERSION 9
 #define WIRE_HEAD    16
@@ -99,7 +99,7 @@ struct wire_state {
 };
 
 struct wire_command {
-    uint32_t ticket; /* of who asks (redis/users.h) */
+    uint32_t ticket; /* of who asks (redis/acl/users.h) */
     uint64_t id;     /* of the sender, for the reply */
     uint64_t
         client; /* the sender's client: its commands are done in the order in which they come */
@@ -131,7 +131,7 @@ struct wire_reply {
     uint8_t status;
     uint64_t upto; /* position in the group's log: whoever has applied that has all that was seen */
     struct bytes reply;
-    struct bytes notices; /* of one that is DONE (redis/notice.h). From level 1 on */
+    struct bytes notices; /* of one that is DONE (redis/command/message.h). From level 1 on */
 };
 
 struct wire_join { /* addresses that the newcomer listens on */

@@ -10,7 +10,7 @@
  *   job_output.c    what maps gave, kept where they ran, and fetched from there by reduces
  *   job_wire.c      the messages below
  *
- * A job's rows are in group 0 (redis/job.h), so whoever leads it can go on with any job. Messages
+ * A job's rows are in group 0 (redis/internal/job.h), so whoever leads it can go on with any job. Messages
  * may be lost or come twice: an owner repeats START until it has heard of the attempt, a node
  * repeats its REPORTs until it is told that they are known, a reduce repeats its FETCHes. */
 #ifndef SYNOD_NODE_WORK_JOB_H

@@ -8,7 +8,7 @@ static bool count_row(void *ctx, struct bytes key, struct bytes value)
 {
     uint32_t *rows = ctx;
     (void)value;
-    *rows += key.data[KEYS_SYSTEM_HEAD] != 's'; /* pieces count by their 't': redis/job.h */
+    *rows += key.data[KEYS_SYSTEM_HEAD] != 's'; /* pieces count by their 't': redis/internal/job.h */
     return true;
 }
 

@@ -3,7 +3,7 @@
 #include "base/mutant.h"
 #include "node/work/job_internal.h"
 #include "node/coord/coord.h"
-#include "redis/cut.h"
+#include "redis/internal/db_snapshot.h"
 
 #include <inttypes.h>
 

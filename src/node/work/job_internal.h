@@ -4,7 +4,7 @@
 
 #include "job/task_value.h"
 #include "node/work/job.h"
-#include "redis/job.h"
+#include "redis/internal/job.h"
 
 struct job_seen { /* another node, or this one, as jobs are told */
     bool up;

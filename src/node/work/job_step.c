@@ -3,7 +3,7 @@
  * for the simulated world knows no other time. */
 #include "node/work/task.h"
 #include "base/assert.h"
-#include "redis/object.h"
+#include "redis/encoding/object.h"
 
 #include <stdarg.h>
 #include <stdio.h>

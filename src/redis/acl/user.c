@@ -1,0 +1,444 @@
+/* Rules. A function that applies one returns what is wrong with it, or NULL. */
+#include "redis/acl/users.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "shard/key_layout.h"
+
+#include <ctype.h>
+
+#define SYNTAX        "Syntax error"
+#define UNKNOWN       "Unknown command or category name in ACL"
+#define SELECTORS_MAX 64
+#define is(word)      bytes_equal_nocase(rule, word)
+
+static struct bytes behind(struct bytes s, size_t size)
+{
+    return bytes_of(s.data + size, s.size - size);
+}
+
+/* What `r`, which reads all of `b`, has read since `from`. It reads on behind that. */
+static void take_out(struct buf *b, const uint8_t *from, struct reader *r)
+{
+    size_t left = reader_left(r);
+    memmove(b->data + (from - b->data), r->at, left);
+    b->size -= (size_t)(r->at - from);
+    *r = reader_of(bytes_of(from, left));
+}
+
+bool user_next_word(struct bytes *text, struct bytes *word)
+{
+    while (text->size && text->data[0] <= ' ') *text = behind(*text, 1);
+    *word = bytes_of(text->data, 0);
+    while (text->size && text->data[0] > ' ') *text = behind(*text, 1), word->size++;
+    return word->size > 0;
+}
+
+/* ---- of a selector ---- */
+
+struct grant {
+    struct selector *to;
+    bool allowed;
+    uint64_t rows[USER_COMMANDS / 64]; /* that the rule is about */
+};
+
+static void mark_row(struct grant *g, size_t index)
+{
+    g->rows[index / 64] |= 1ull << index % 64;
+}
+
+/* Of its rows; word NULL: all that they have. */
+static void forget_firsts(const struct grant *g, const char *word)
+{
+    struct buf *firsts = &g->to->firsts;
+    for (struct reader r = reader_of(buf_bytes(firsts)); reader_left(&r);) {
+        const uint8_t *at = r.at;
+        uint16_t index = reader_u16(&r);
+        bool its = g->rows[index / 64] >> index % 64 & 1;
+        struct bytes first = reader_blob(&r);
+        if (its && (!word || bytes_equal(first, bytes_str(word)))) take_out(firsts, at, &r);
+    }
+}
+
+static void grant_rows(const struct grant *g)
+{
+    uint64_t *have = g->to->commands;
+    for (size_t i = 0; i < USER_COMMANDS / 64; i++)
+        have[i] = g->allowed ? have[i] | g->rows[i] : have[i] & ~g->rows[i];
+    forget_firsts(g, NULL);
+}
+
+static void mark_command(void *ctx, const struct command *c)
+{
+    mark_row(ctx, command_index(c));
+    (void)command_children(c, mark_command, ctx);
+}
+
+/* An earlier rule about the same, or a part of it, says nothing any more. */
+static void remember(struct buf *rules, struct bytes rule)
+{
+    for (struct reader r = reader_of(buf_bytes(rules)); reader_left(&r);) {
+        const uint8_t *at = r.at;
+        struct bytes old = reader_blob(&r);
+        if (old.size > rule.size && old.data[rule.size] == '|') old.size = rule.size;
+        if (bytes_equal(behind(old, 1), behind(rule, 1))) take_out(rules, at, &r);
+    }
+    buf_blob(rules, rule);
+}
+
+/* Redis 7 has it, and so rules that were written for that may name it. There DEBUG is allowed by
+ * any first argument; to forbid one that is mistyped must stay an error. */
+static bool is_of_redis_alone(const char *rule)
+{
+    static const char *const names[] = {
+        "+debug|?*",      "failover",     "latency|graph", "memory|malloc-stats",
+        "memory|purge",   "migrate",      "module",        "module|?*",
+        "pfselftest",     "psync",        "replconf",      "replicaof",
+        "restore-asking", "script|debug", "slaveof",       "sync"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (bytes_glob(bytes_str(names[i]), bytes_str(rule + (*names[i] != '+')), false))
+            return true;
+    return false;
+}
+
+/* +select|0, +fcall|name */
+static const char *grant_first(struct grant *g, char *name)
+{
+    char *bar = strrchr(name, '|');
+    if (!bar || !bar[1] || !g->allowed) return UNKNOWN;
+    *bar = 0;
+    const struct command *c = command_named(name);
+    *bar = '|';
+    if (!c || c->flags & CMD_CONTAINER) return UNKNOWN;
+    if (c->parent) return "Allowing first-arg of a subcommand is not supported";
+    struct buf *firsts = &g->to->firsts;
+    mark_row(g, command_index(c));
+    forget_firsts(g, bar + 1); /* they are in the order of the rules */
+    buf_u16(firsts, (uint16_t)command_index(c));
+    return buf_blob(firsts, bytes_str(bar + 1)), NULL;
+}
+
+static const char *apply_commands(struct selector *s, struct users *among, struct bytes rule)
+{
+    struct grant g = {s, rule.data[0] == '+'};
+    char text[COMMAND_NAME_MAX] = "";
+    if (rule.size >= sizeof text) return UNKNOWN;
+    for (size_t i = 0; i < rule.size; i++) text[i] = (char)tolower(rule.data[i]);
+    if (strcmp(text + 1, "@all") == 0) {
+        memset(s->commands, g.allowed ? 0xff : 0, sizeof s->commands);
+        s->from_all = g.allowed;
+        return buf_clear(&s->rules), buf_clear(&s->firsts), NULL;
+    }
+    int category = text[1] == '@' ? needs_category(behind(rule, 2)) : -1;
+    const struct command *c = command_named(text + 1);
+    if (category >= 0) {
+        const uint32_t *in = users_categories(among);
+        for (size_t i = 0, rows = command_rows(); i < rows; i++)
+            if (in[i] >> category & 1) mark_row(&g, i);
+        grant_rows(&g);
+    } else if (c) {
+        mark_command(&g, c);
+        grant_rows(&g);
+    } else {
+        const char *wrong = is_of_redis_alone(text) ? NULL : grant_first(&g, text + 1);
+        if (wrong) return wrong;
+        s->new_rules = true;
+    }
+    return remember(&s->rules, bytes_str(text)), NULL;
+}
+
+static void add_pattern(struct buf *patterns, uint8_t met, struct bytes pattern)
+{
+    for (struct reader r = reader_of(buf_bytes(patterns)); reader_left(&r);) {
+        uint8_t *had = patterns->data + (r.at - patterns->data);
+        (void)reader_u8(&r);
+        if (!bytes_equal(reader_blob(&r), pattern)) continue;
+        *had |= met;
+        return;
+    }
+    size_t plain = 0;
+    while (plain < pattern.size && !strchr("*?[\\", pattern.data[plain])) plain++;
+    bool prefix = plain + 1 == pattern.size && pattern.data[plain] == '*';
+    buf_u8(patterns, met | (prefix ? USER_PREFIX : 0));
+    buf_blob(patterns, pattern);
+}
+
+static const char *apply_keys(struct selector *s, struct bytes rule)
+{
+    uint8_t met = rule.data[0] == '~' ? NEED_BOTH : 0;
+    size_t at = !met;
+    for (; at < rule.size && strchr("RrWw", rule.data[at]); at++)
+        met |= toupper(rule.data[at]) == 'R' ? NEED_READ : NEED_WRITE;
+    if (!met || at == rule.size || rule.data[at] != '~') return SYNTAX;
+    struct bytes pattern = behind(rule, at + 1);
+    if (bytes_equal(pattern, BYTES("*")))
+        s->of_all |= met;
+    else if (s->of_all == NEED_BOTH)
+        return "It has all keys already; begin with 'resetkeys'";
+    if (s->of_all == NEED_BOTH) buf_clear(&s->keys), met = NEED_BOTH;
+    return add_pattern(&s->keys, met, pattern), NULL;
+}
+
+static const char *apply_channels(struct selector *s, struct bytes rule)
+{
+    if (is("&*"))
+        s->all_channels = true, buf_clear(&s->channels);
+    else if (s->all_channels)
+        return "It has all channels already; begin with 'resetchannels'";
+    return add_pattern(&s->channels, 0, behind(rule, 1)), NULL;
+}
+
+static const char *apply_databases(struct selector *s, struct bytes list)
+{
+    s->databases = 0;
+    for (size_t from = 0, at = 0; at <= list.size; at++) {
+        int64_t db;
+        if (at < list.size && list.data[at] != ',') continue;
+        if (!bytes_to_i64(bytes_of(list.data + from, at - from), &db) || db < 0 ||
+            db >= KEYS_DATABASES)
+            return SYNTAX;
+        s->databases |= 1ull << db;
+        from = at + 1;
+    }
+    return NULL;
+}
+
+static const char *selector_apply(struct selector *s, struct users *among, struct bytes rule)
+{
+    if (is("allkeys")) rule = BYTES("~*");
+    if (is("allchannels")) rule = BYTES("&*");
+    if (is("allcommands")) rule = BYTES("+@all");
+    if (is("nocommands")) rule = BYTES("-@all");
+    if (strchr("+-", rule.data[0])) return apply_commands(s, among, rule);
+    if (strchr("~%", rule.data[0])) return apply_keys(s, rule);
+    if (rule.data[0] == '&') return apply_channels(s, rule);
+    if (bytes_begins(rule, "db=")) return apply_databases(s, behind(rule, 3));
+    if (is("resetkeys"))
+        s->of_all = 0, buf_clear(&s->keys);
+    else if (is("resetchannels"))
+        s->all_channels = false, buf_clear(&s->channels);
+    else if (is("alldbs") || is("resetdbs"))
+        s->databases = is("alldbs") ? UINT64_MAX : 0;
+    else
+        return SYNTAX;
+    return NULL;
+}
+
+/* ---- of a user ---- */
+
+static void selector_add(struct user *u)
+{
+    u->selector = mem_realloc(u->selector, (u->selectors + 1) * sizeof *u->selector);
+    u->selector[u->selectors++] = (struct selector){.databases = UINT64_MAX};
+}
+
+static void selectors_keep(struct user *u, uint32_t count)
+{
+    while (u->selectors > count) {
+        struct selector *s = &u->selector[--u->selectors];
+        buf_deinit(&s->rules), buf_deinit(&s->firsts);
+        buf_deinit(&s->keys), buf_deinit(&s->channels);
+    }
+}
+
+void user_init(struct user *u, struct users *among, uint32_t id, struct bytes name)
+{
+    ASSERT(name.size && name.size <= USER_NAME_MAX && command_rows() <= USER_COMMANDS);
+    *u = (struct user){among, id};
+    memcpy(u->name, name.data, name.size);
+    u->pass = mem_zalloc(USER_PASSES * sizeof *u->pass);
+    selector_add(u);
+}
+
+void user_deinit(struct user *u)
+{
+    selectors_keep(u, 0);
+    mem_free(u->selector);
+    mem_free(u->pass);
+    buf_deinit(&u->hashes);
+}
+
+static void reset(struct user *u)
+{
+    struct user was = *u;
+    user_init(u, was.among, was.id, bytes_str(was.name));
+    user_deinit(&was);
+}
+
+static const char *apply_hash(struct user *u, bool adds, struct bytes hash)
+{
+    size_t digits = 0;
+    while (digits < hash.size && strchr("0123456789abcdef", hash.data[digits])) digits++;
+    if (digits != USER_HASH || hash.size != USER_HASH)
+        return "A password's hash is 64 hexadecimal digits, in lower case";
+    size_t before = u->hashes.size;
+    for (struct reader r = reader_of(buf_bytes(&u->hashes)); reader_left(&r);) {
+        struct bytes had = reader_take(&r, USER_HASH);
+        if (bytes_equal(had, hash)) take_out(&u->hashes, had.data, &r);
+    }
+    if (!adds && u->hashes.size == before) return "The user has no such password";
+    if (adds) u->nopass = false, buf_append_bytes(&u->hashes, hash);
+    return NULL;
+}
+
+static const char *apply_limit(uint32_t *limit, struct bytes number)
+{
+    int64_t n;
+    if (!bytes_to_i64(number, &n) || n < 0 || n > 1000000000) return SYNTAX;
+    *limit = (uint32_t)n;
+    return NULL;
+}
+
+static const char *const audits[] = {"audit=none", "audit=reads", "audit=writes", "audit=all"};
+
+static const char *apply_own(struct user *u, struct bytes rule)
+{
+    if (strchr("#!", rule.data[0])) return apply_hash(u, rule.data[0] == '#', behind(rule, 1));
+    if (bytes_begins(rule, "maxclients=")) return apply_limit(&u->clients_max, behind(rule, 11));
+    if (bytes_begins(rule, "maxbytes=")) return apply_limit(&u->bytes_max, behind(rule, 9));
+    if (bytes_begins(rule, "maxops=")) return apply_limit(&u->ops_max, behind(rule, 7));
+    for (uint8_t i = 0; i <= NEED_BOTH; i++)
+        if (is(audits[i])) return u->audit = i, NULL;
+    if (is("on") || is("off"))
+        u->on = is("on");
+    else if (is("nopass") || is("resetpass"))
+        u->nopass = is("nopass"), buf_clear(&u->hashes);
+    else if (is("clearselectors"))
+        selectors_keep(u, 1);
+    else if (is("reset"))
+        reset(u);
+    else if (!is("sanitize-payload") && !is("skip-sanitize-payload")) /* payloads always are */
+        return selector_apply(u->selector, u->among, rule);
+    return NULL;
+}
+
+static bool closes(struct bytes word)
+{
+    return word.size && word.data[word.size - 1] == ')';
+}
+
+/* *within: between parentheses. */
+static const char *apply_word(struct user *u, struct bytes word, bool *within)
+{
+    if (!*within && word.data[0] != '(') return apply_own(u, word);
+    if (!*within && u->selectors == SELECTORS_MAX) return "Too many selectors";
+    if (!*within) selector_add(u), word = behind(word, 1);
+    *within = !closes(word);
+    word.size -= !*within;
+    if (closes(word))
+        return "Within a selector write [)] at a pattern's end"; /* read again, it would end there
+                                                                  */
+    return word.size ? selector_apply(&u->selector[u->selectors - 1], u->among, word) : NULL;
+}
+
+bool user_apply(struct user *u, struct bytes rules, struct buf *why)
+{
+    bool within = false;
+    memset(u->pass, 0, USER_PASSES * sizeof *u->pass);
+    if (rules.size > USER_TEXT_MAX)
+        return buf_printf(why, "A user's rules are 32 KiB at most"), false;
+    for (struct bytes word; user_next_word(&rules, &word);) {
+        const char *wrong = apply_word(u, word, &within);
+        if (!wrong) continue;
+        buf_printf(why, "Error in ACL SETUSER modifier '%.*s': %s",
+                   (int)(word.size < 80 ? word.size : 80), word.data, wrong);
+        return false;
+    }
+    if (within) return buf_printf(why, "Unmatched parenthesis in acl selector"), false;
+    const struct selector *s = u->selector;
+    u->almighty = s->from_all && !s->rules.size && s->of_all == NEED_BOTH && s->all_channels &&
+                  !~s->databases;
+    return true;
+}
+
+/* ---- as text: a space before each rule ---- */
+
+static void put_patterns(const struct buf *patterns, struct buf *out)
+{
+    static const char *const sign[] = {" &", " %R~", " %W~", " ~"};
+    for (struct reader r = reader_of(buf_bytes(patterns)); reader_left(&r);) {
+        buf_append_bytes(out, bytes_str(sign[reader_u8(&r) & NEED_BOTH]));
+        buf_append_bytes(out, reader_blob(&r));
+    }
+}
+
+static void put_commands(const struct selector *s, struct buf *out)
+{
+    buf_printf(out, " %c@all", s->from_all ? '+' : '-');
+    for (struct reader r = reader_of(buf_bytes(&s->rules)); reader_left(&r);)
+        buf_u8(out, ' '), buf_append_bytes(out, reader_blob(&r));
+}
+
+static void put_databases(const struct selector *s, struct buf *out)
+{
+    if (!s->databases) buf_printf(out, " resetdbs");
+    for (uint64_t left = s->databases; left && ~s->databases; left &= left - 1)
+        buf_printf(out, "%s%d", left == s->databases ? " db=" : ",", __builtin_ctzll(left));
+}
+
+static void put_flags(const struct user *u, struct buf *out)
+{
+    buf_printf(out, " %s%s", u->on ? "on" : "off", u->nopass ? " nopass" : "");
+    if (u->audit) buf_printf(out, " %s", audits[u->audit]);
+    if (u->clients_max) buf_printf(out, " maxclients=%u", u->clients_max);
+    if (u->bytes_max) buf_printf(out, " maxbytes=%u", u->bytes_max);
+    if (u->ops_max) buf_printf(out, " maxops=%u", u->ops_max);
+}
+
+void user_describe(const struct user *u, struct buf *out)
+{
+    put_flags(u, out);
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH)
+        buf_printf(out, " #"), buf_append(out, u->hashes.data + at, USER_HASH);
+    for (uint32_t i = 0; i < u->selectors; i++) {
+        const struct selector *s = &u->selector[i];
+        if (i) buf_u8(out, ' ');
+        size_t begin = out->size;
+        put_patterns(&s->keys, out);
+        if (!s->all_channels) buf_printf(out, " resetchannels");
+        put_patterns(&s->channels, out);
+        put_databases(s, out);
+        put_commands(s, out);
+        if (i) out->data[begin] = '(', buf_u8(out, ')');
+    }
+}
+
+static void reply_rules(const char *name, struct buf *take_text, struct reply *out)
+{
+    reply_bulk_str(out, name);
+    reply_bulk(out, take_text->size ? behind(buf_bytes(take_text), 1) : BYTES(""));
+    buf_deinit(take_text);
+}
+
+static size_t fields_of(const struct selector *s)
+{
+    return ~s->databases ? 4 : 3;
+}
+
+static void reply_selector(const struct selector *s, struct reply *out)
+{
+    struct buf text = {0};
+    put_commands(s, &text), reply_rules("commands", &text, out);
+    put_patterns(&s->keys, &text), reply_rules("keys", &text, out);
+    put_patterns(&s->channels, &text), reply_rules("channels", &text, out);
+    if (~s->databases) put_databases(s, &text), reply_rules("databases", &text, out);
+}
+
+void user_reply(const struct user *u, struct reply *out)
+{
+    struct buf flags = {0};
+    size_t count = 0;
+    put_flags(u, &flags);
+    for (size_t i = 0; i < flags.size; i++) count += flags.data[i] == ' ';
+    reply_map(out, 3 + fields_of(u->selector));
+    reply_bulk_str(out, "flags"), reply_set(out, count);
+    for (struct bytes rest = buf_bytes(&flags), word; user_next_word(&rest, &word);)
+        reply_bulk(out, word);
+    buf_deinit(&flags);
+    reply_bulk_str(out, "passwords"), reply_array(out, u->hashes.size / USER_HASH);
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH)
+        reply_bulk(out, bytes_of(u->hashes.data + at, USER_HASH));
+    reply_selector(u->selector, out);
+    reply_bulk_str(out, "selectors"), reply_array(out, u->selectors - 1);
+    for (uint32_t i = 1; i < u->selectors; i++)
+        reply_map(out, fields_of(&u->selector[i])), reply_selector(&u->selector[i], out);
+}

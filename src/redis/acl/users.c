@@ -1,0 +1,190 @@
+#include "redis/acl/users.h"
+#include "base/mem.h"
+#include "redis/internal/cluster_map_rows.h"
+
+#define FAIL(...) (buf_printf(why, __VA_ARGS__), false)
+
+const uint32_t *users_categories(struct users *all)
+{
+    if (all->categories) return all->categories;
+    uint32_t *in = all->categories = mem_alloc(command_rows() * sizeof *in);
+    for (const struct command_rows *t = command_table; t < command_table + COMMAND_ROWS; t++)
+        for (size_t i = 0; i < *t->count; i++) *in++ = needs_categories(&t->row[i]);
+    return all->categories;
+}
+
+struct user *users_find(const struct users *all, struct bytes name)
+{
+    for (uint32_t i = 0; i < all->count; i++)
+        if (bytes_equal(name, bytes_str(all->user[i]->name))) return all->user[i];
+    return NULL;
+}
+
+static struct user *add(struct users *all, uint32_t id, struct bytes name)
+{
+    struct user *u = mem_alloc(sizeof *u);
+    user_init(u, all, id, name);
+    all->user = mem_realloc(all->user, (all->count + 1) * sizeof(struct user *));
+    map_put(&all->by_id, id, u);
+    all->near[id % USERS_NEAR] = u;
+    return all->user[all->count++] = u;
+}
+
+static void drop(struct users *all, struct user *u)
+{
+    uint32_t at = --all->count;
+    while (all->user[at] != u) at--;
+    all->user[at] = all->user[all->count];
+    (void)map_remove(&all->by_id, u->id);
+    all->near[u->id % USERS_NEAR] = NULL;
+    user_deinit(u);
+    mem_free(u);
+}
+
+struct users *users_decode(struct bytes row)
+{
+    struct users *all = mem_zalloc(sizeof *all);
+    struct reader r = reader_of(row);
+    struct buf why = {0};
+    all->holders = 1;
+    all->last_id = row.size ? reader_u32(&r) : 1;
+    user_init(&all->nobody, all, UINT32_MAX, BYTES("(unknown)"));
+    while (reader_left(&r) && all->count < USERS_MAX) {
+        uint32_t id = reader_u32(&r);
+        struct bytes name = reader_blob(&r), rules = reader_blob(&r);
+        if (r.bad || !id || !name.size || name.size > USER_NAME_MAX ||
+            memchr(name.data, 0, name.size))
+            break;
+        struct user *u = add(all, id, name);
+        if (!user_apply(u, rules, &why)) (void)user_apply(u, BYTES("reset"), &why);
+    }
+    if (!all->count) (void)add(all, 1, BYTES("default"));
+    if (!row.size) (void)user_apply(all->user[0], BYTES("on nopass ~* &* +@all"), &why);
+    buf_deinit(&why);
+    return all;
+}
+
+void users_encode(const struct users *all, struct buf *out)
+{
+    struct buf rules = {0};
+    buf_u32(out, all->last_id);
+    for (uint32_t i = 0; i < all->count; i++) {
+        buf_clear(&rules);
+        user_describe(all->user[i], &rules);
+        buf_u32(out, all->user[i]->id);
+        buf_blob(out, bytes_str(all->user[i]->name));
+        buf_blob(out, buf_bytes(&rules));
+    }
+    buf_deinit(&rules);
+}
+
+void users_release(struct users *all)
+{
+    if (!all || --all->holders) return;
+    while (all->count) drop(all, all->user[all->count - 1]);
+    user_deinit(&all->nobody);
+    map_deinit(&all->by_id);
+    mem_free(all->user), mem_free(all->categories), mem_free(all);
+}
+
+/* ---- changes ---- */
+
+static bool set(struct users *all, struct bytes name, struct bytes rules, struct buf *why)
+{
+    struct user *u = users_find(all, name);
+    struct bytes rest = name, word;
+    struct buf text = {0};
+    if (!user_next_word(&rest, &word) || word.size != name.size || name.size > USER_NAME_MAX ||
+        bytes_equal(name, BYTES(USERS_RESCUE)))
+        return FAIL("Usernames can't contain spaces or null characters, have 1 to %d bytes, and "
+                    "are not " USERS_RESCUE,
+                    USER_NAME_MAX);
+    if (!u && all->count == USERS_MAX) return FAIL("There are %d users at most", USERS_MAX);
+    if (!u && all->last_id >= USERS_ID_MAX)
+        return FAIL("All user ids are used, so no user can be created; change an existing user");
+    if (!u) u = add(all, ++all->last_id, name);
+    if (!user_apply(u, rules, why)) return false;
+    user_describe(u, &text);
+    size_t size = text.size;
+    buf_deinit(&text);
+    return size <= USER_TEXT_MAX || FAIL("A user's rules are 32 KiB at most");
+}
+
+static bool load_line(struct users *all, struct bytes line, struct map *named, struct buf *why)
+{
+    struct bytes word, name;
+    if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
+    if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
+        return FAIL("A line is: user NAME RULE ...");
+    if (!set(all, name, BYTES("reset"), why) || !set(all, name, line, why)) return false;
+    struct user *u = users_find(all, name);
+    if (map_get(named, u->id)) return FAIL("Duplicate user '%s'", u->name);
+    map_put(named, u->id, u);
+    return true;
+}
+
+/* A `default` that it does not name stays as it is: Redis would open it to everybody. */
+bool users_load(struct users *all, struct bytes text, struct buf *why)
+{
+    struct map named = {0};
+    bool good = true;
+    for (size_t from = 0, at = 0, line = 1; good && from < text.size; at++) {
+        if (at < text.size && text.data[at] != '\n') continue;
+        good = load_line(all, bytes_of(text.data + from, at - from), &named, why) ||
+               FAIL(" (line %zu; no user was changed)", line);
+        from = at + 1, line++;
+    }
+    for (uint32_t i = all->count; i-- > 1;)
+        if (!map_get(&named, all->user[i]->id)) drop(all, all->user[i]);
+    map_deinit(&named);
+    return good;
+}
+
+static bool change(struct users *all, const struct cmd_args *a, struct buf *why)
+{
+    if (arg_is(a, 4, "set") && a->count == 7) return set(all, a->v[5], a->v[6], why);
+    if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], why);
+    for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
+        struct user *u = users_find(all, a->v[i]);
+        if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");
+        if (u) drop(all, u);
+    }
+    return true;
+}
+
+static bool has_new_rules(const struct user *u)
+{
+    for (uint32_t i = 0; i < u->selectors; i++)
+        if (u->selector[i].new_rules) return true;
+    return u->bytes_max;
+}
+
+void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct change c;
+    struct ring_row row;
+    struct buf why = {0}, list = {0};
+    if (!change_begin(&c, v, out)) return;
+    if (a->count < 5 || !c.settings.level) return reply_error(out, ERR_SYNTAX);
+    enum row_found found = row_get(v, RING_ROW_USERS, 0, &row);
+    if (found == ROW_MISS) return;
+    struct users *all = users_decode(found == ROW_THERE ? row.users.list : a->v[3]);
+    uint32_t before = all->count;
+    if (change(all, a, &why)) users_encode(all, &list);
+    for (uint32_t i = 0; c.settings.level < 2 && i < all->count && !why.size; i++)
+        if (has_new_rules(all->user[i]))
+            buf_printf(&why,
+                       "maxbytes, and rules for a first argument or a command that only Redis "
+                       "has, are there once all nodes are upgraded");
+    if (list.size > USERS_BYTES_MAX)
+        buf_printf(&why, "All users' rules together are 256 KiB at most");
+    if (why.size) {
+        reply_errorf(out, "ERR %.*s", (int)why.size, why.data);
+    } else {
+        row_put(&c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
+        change_decree(&c);
+        arg_is(a, 4, "del") ? reply_i64(out, before - all->count) : reply_ok(out);
+    }
+    users_release(all);
+    buf_deinit(&why), buf_deinit(&list);
+}

@@ -1,0 +1,46 @@
+#include "redis/command/contain.h"
+#include "base/crash.h"
+
+#define NOT_DATA_COMMAND (CMD_INTERNAL | CMD_SYSTEM | CMD_GROUP | CMD_SCRIPT)
+
+struct invocation {
+    command_runner *run;
+    const struct command *command;
+    struct view *view;
+    const struct cmd_args *args;
+    struct reply *out;
+};
+
+static void invoke(void *ctx)
+{
+    const struct invocation *i = ctx;
+    const struct containment *containment = i->view->containment;
+    i->run(i->command, i->view, i->args, i->out);
+    if (containment && containment->planted_fault && !i->view->missed)
+        containment->planted_fault(containment->ctx, i->command);
+}
+
+static void invoke_contained(struct invocation *i)
+{
+    struct view *v = i->view;
+    struct assert_failure failure;
+    size_t reply_size = i->out->out->size;
+    if (assert_try(invoke, i, &failure)) return;
+    i->out->out->size = reply_size;
+    v->refused = VIEW_INTERNAL_ERROR; /* also over an earlier refusal, which would be retried */
+    v->missed = true;
+    v->untouched = false;
+    v->containment->failures++;
+    v->containment->report(v->containment->ctx, i->command, &failure);
+}
+
+void contain_run(command_runner *run, const struct command *c, struct view *v,
+                 const struct cmd_args *a, struct reply *out)
+{
+    struct invocation i = {run, c, v, a, out};
+    struct crash_note note = {c->name, c->parent};
+    bool contained = v->containment && v->containment->enabled && !(c->flags & NOT_DATA_COMMAND);
+    crash_note_push(&note);
+    contained ? invoke_contained(&i) : invoke(&i);
+    crash_note_pop(&note);
+}

@@ -1,0 +1,41 @@
+/* The payload of FUNCTION DUMP, as Redis 7.0 writes it, so that libraries move between the two: per
+ * library 0xf5 and its code, a string; then version and sum, as behind any dump (rdb/format.h). */
+#include "rdb/format.h"
+#include "redis/command/script.h"
+
+#define FOOTER 10
+
+void function_dump_begin(struct buf *out)
+{
+    buf_clear(out);
+}
+
+void function_dump_library(struct buf *out, struct bytes code)
+{
+    buf_u8(out, RDB_OP_FUNCTION);
+    rdb_put_string(out, code);
+}
+
+void function_dump_end(struct buf *out)
+{
+    buf_u16(out, RDB_VERSION);
+    buf_u64(out, rdb_crc64(0, buf_bytes(out)));
+}
+
+bool function_dump_read(struct bytes payload, bool (*each)(void *ctx, struct bytes code), void *ctx)
+{
+    struct buf plain = {0};
+    if (payload.size < FOOTER) return false;
+    struct bytes body = bytes_of(payload.data, payload.size - 8);
+    struct reader footer = reader_of(bytes_of(payload.data + payload.size - FOOTER, FOOTER));
+    uint16_t version = reader_u16(&footer);
+    bool sound = version <= RDB_VERSION + 2 && reader_u64(&footer) == rdb_crc64(0, body);
+    struct reader r = reader_of(bytes_of(payload.data, payload.size - FOOTER));
+    while (sound && reader_left(&r)) {
+        bool is_function = reader_u8(&r) == RDB_OP_FUNCTION;
+        struct bytes code = rdb_get_short(&r, &plain, SCRIPT_CODE_MAX);
+        sound = is_function && !r.bad && each(ctx, code);
+    }
+    buf_deinit(&plain);
+    return sound;
+}

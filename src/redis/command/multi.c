@@ -1,0 +1,194 @@
+#include "redis/command/multi.h"
+#include "redis/command/scan_txn.h"
+#include "redis/command/database.h"
+#include "redis/encoding/object.h"
+#include "redis/protocol/resp.h"
+#include "shard/key_layout.h"
+#include "shard/watch.h"
+
+#define ERR_BAD_ITEM "ERR not a transaction as nodes send them to each other"
+
+/* ---- as bytes ---- */
+
+void multi_put_command(struct buf *out, const struct cmd_args *a)
+{
+    buf_u8(out, MULTI_COMMAND);
+    buf_varint(out, a->count);
+    for (uint32_t i = 0; i < a->count; i++) buf_blob(out, a->v[i]);
+}
+
+bool multi_get_command(struct bytes item, struct cmd_args *a, struct buf *storage)
+{
+    struct reader r = reader_of(item);
+    bool is = reader_u8(&r) == MULTI_COMMAND;
+    uint64_t count = reader_varint(&r);
+    if (!is || r.bad || count == 0 || count > RESP_ARGS_MAX || count > reader_left(&r))
+        return false;
+    buf_clear(storage);
+    struct bytes *v = (struct bytes *)(void *)buf_reserve(storage, (size_t)count * sizeof *v);
+    for (uint64_t i = 0; i < count; i++) v[i] = reader_blob(&r);
+    *a = (struct cmd_args){v, (uint32_t)count};
+    return !r.bad && reader_left(&r) == 0;
+}
+
+struct watched {
+    uint32_t group;
+    uint64_t leadership, version;
+    bool existed;
+    uint8_t db;
+    struct bytes key;
+};
+
+static void watched_put(struct buf *out, const struct watched *w)
+{
+    buf_u32(out, w->group);
+    buf_u64(out, w->leadership);
+    buf_u64(out, w->version);
+    buf_u8(out, (uint8_t)(w->db << 1 | w->existed));
+    buf_blob(out, w->key);
+}
+
+/* 1: the next; 0: the end; -1: malformed. */
+static int watched_next(struct reader *r, struct watched *w)
+{
+    if (!reader_left(r)) return 0;
+    w->group = reader_u32(r);
+    w->leadership = reader_u64(r);
+    w->version = reader_u64(r);
+    uint8_t both = reader_u8(r);
+    w->db = both >> 1;
+    w->existed = both & 1;
+    w->key = reader_blob(r);
+    return r->bad || w->db >= KEYS_DATABASES ? -1 : 1;
+}
+
+bool multi_watched_keys(struct bytes watches, void (*each)(void *ctx, struct bytes key), void *ctx)
+{
+    struct reader r = reader_of(watches);
+    struct watched w;
+    int more;
+    while ((more = watched_next(&r, &w)) == 1) each(ctx, w.key);
+    return more == 0;
+}
+
+void multi_watched_each(struct bytes watches,
+                        void (*each)(void *ctx, struct bytes key, struct bytes watch), void *ctx)
+{
+    struct reader r = reader_of(watches);
+    struct watched w;
+    const uint8_t *at = r.at;
+    for (; watched_next(&r, &w) == 1; at = r.at)
+        each(ctx, w.key, bytes_of(at, (size_t)(r.at - at)));
+}
+
+void multi_commands(const struct cmd_args *a, multi_each *each, void *ctx)
+{
+    struct buf storage = {0};
+    struct cmd_args inner;
+    for (uint32_t i = 3; i < a->count; i++) {
+        const struct command *c =
+            multi_get_command(a->v[i], &inner, &storage) ? command_find(&inner, NULL) : NULL;
+        if (c) each(ctx, c, &inner);
+    }
+    buf_deinit(&storage);
+}
+
+struct keys_of {
+    void (*each)(void *ctx, struct bytes key);
+    void *ctx;
+};
+
+static void keys_of_command(void *ctx, const struct command *c, const struct cmd_args *a)
+{
+    const struct keys_of *keys = ctx;
+    (void)command_keys(c, a, keys->each, keys->ctx);
+}
+
+void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key), void *ctx)
+{
+    struct keys_of keys = {each, ctx};
+    multi_commands(a, keys_of_command, &keys);
+}
+
+bool multi_takes(const struct command *c)
+{
+    return c->fn && (c->first || c->flags & CMD_PUBLISH) &&
+           !(c->flags & (CMD_SYSTEM | CMD_INTERNAL));
+}
+
+/* ---- at the leader ---- */
+
+/* A key that has expired since was written to. */
+bool multi_unchanged(struct view *v, struct bytes watches)
+{
+    struct reader r = reader_of(watches);
+    struct watched w;
+    struct object o;
+    int more;
+    while ((more = watched_next(&r, &w)) == 1) {
+        bool same = v->watch && w.group == v->group && w.leadership == v->leadership &&
+                    watch_version(v->watch, w.db, w.key) == w.version;
+        if (!same || object_get_in(v, w.db, w.key, &o) == OBJECT_MISSED ||
+            (o.type != OBJECT_NONE) != w.existed)
+            return false;
+    }
+    return more == 0;
+}
+
+/* That there is such a database was for the client's node to say. */
+static void run_select(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (database_parse(a->v[1], KEYS_DATABASES, &v->db, out)) reply_ok(out);
+}
+
+static void run_items(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct buf storage = {0};
+    struct cmd_args inner;
+    reply_array(out, a->count - 3);
+    for (uint32_t i = 3; i < a->count && !v->missed; i++) {
+        if (a->v[i].size && a->v[i].data[0] == MULTI_REPLY) {
+            buf_append(out->out, a->v[i].data + 1, a->v[i].size - 1);
+            continue;
+        }
+        const struct command *c =
+            multi_get_command(a->v[i], &inner, &storage) ? command_find(&inner, NULL) : NULL;
+        if (!c || !(multi_takes(c) || walk_takes(c) || c->kind == CMD_IS_SELECT))
+            reply_error(out, ERR_BAD_ITEM);
+        else if (command_check_arity(c, &inner, out))
+            c->fn ? command_run_inner(c, v, &inner, out) : run_select(v, &inner, out);
+    }
+    buf_deinit(&storage);
+}
+
+void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    uint64_t work_max = v->work_max;
+    v->work_max = UINT64_MAX; /* on another thread they cannot be looked at */
+    v->watches_hold = v->watches_hold || multi_unchanged(v, a->v[2]);
+    v->work_max = work_max;
+    if (v->watches_hold)
+        run_items(v, a, out);
+    else if (!v->missed)
+        reply_nil_array(out);
+}
+
+void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct buf one = {0};
+    struct object o;
+    reply_array(out, a->count - 2);
+    for (uint32_t i = 2; i < a->count; i++) {
+        if (object_get(v, a->v[i], &o) == OBJECT_MISSED) break;
+        buf_clear(&one);
+        watched_put(
+            &one, &(struct watched){.group = v->group,
+                                    .leadership = v->leadership,
+                                    .version = v->watch ? watch_begin(v->watch, v->db, a->v[i]) : 0,
+                                    .existed = o.type != OBJECT_NONE,
+                                    .db = v->db,
+                                    .key = a->v[i]});
+        reply_bulk(out, buf_bytes(&one));
+    }
+    buf_deinit(&one);
+}

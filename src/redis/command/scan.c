@@ -1,0 +1,414 @@
+#include "redis/command/scan.h"
+#include "shard/lock_table.h"
+#include "redis/acl/user.h"
+
+#include "base/assert.h"
+#include "base/assert_scope.h"
+#include "ring/slot.h"
+#include "shard/key_layout.h"
+
+#define HASH48_MASK (((uint64_t)1 << 48) - 1)
+#define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that no place has */
+#define HASH_MASK   (((uint64_t)1 << SCAN_HASH_BITS) - 1)
+#define SEEK_NS     5000
+#define PLACES_END  ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
+
+_Static_assert(PLACES_END == (uint64_t)1 << SCAN_CURSOR_BITS, "a cursor is a place");
+
+/* ---- options and replies ---- */
+
+bool scan_cursor_parse(struct bytes text, uint64_t *cursor, struct reply *out)
+{
+    uint64_t v = 0;
+    bool fits = text.size > 0;
+    for (size_t i = 0; fits && i < text.size; i++) {
+        unsigned digit = (unsigned)text.data[i] - '0';
+        v = v * 10 + digit;
+        fits = digit <= 9 && v >> SCAN_CURSOR_BITS == 0;
+    }
+    if (!fits) return reply_error(out, "ERR invalid cursor"), false;
+    *cursor = v;
+    return true;
+}
+
+/* TYPE of SCAN: a name that no type of ours has matches no key, as in Redis. */
+static uint8_t parse_type(struct bytes name)
+{
+    for (uint8_t type = OBJECT_STRING; type < OBJECT_TYPES; type++)
+        if (bytes_equal_nocase(name, object_type_name(type))) return type;
+    return OBJECT_NONE;
+}
+
+bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32_t at, uint8_t of,
+                        struct reply *out)
+{
+    *s = (struct scan_options){.count = 10};
+    for (uint32_t i = at; i < a->count; i++) {
+        bool more = i + 1 < a->count;
+        int64_t count;
+        if (more && bytes_equal_nocase(a->v[i], "count")) {
+            if (!bytes_to_i64(a->v[++i], &count)) return reply_error(out, ERR_NOT_INTEGER), false;
+            if (count < 1) return reply_error(out, ERR_SYNTAX), false;
+            s->count = count < SCAN_COUNT_MAX ? (uint64_t)count : SCAN_COUNT_MAX;
+        } else if (more && bytes_equal_nocase(a->v[i], "match")) {
+            s->pattern = a->v[++i];
+            s->has_pattern = true;
+        } else if (more && !of && bytes_equal_nocase(a->v[i], "type")) {
+            s->type = parse_type(a->v[++i]);
+            s->has_type = true;
+        } else if (of == OBJECT_HASH && bytes_equal_nocase(a->v[i], "novalues")) {
+            s->no_values = true;
+        } else {
+            return reply_error(out, ERR_SYNTAX), false;
+        }
+    }
+    return true;
+}
+
+void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *items)
+{
+    ASSERT(cursor >> SCAN_CURSOR_BITS == 0);
+    reply_array(out, 2);
+    reply_bulk_i64(out, (int64_t)cursor);
+    reply_array(out, count);
+    reply_append_part(out, items);
+}
+
+/* ---- the walk ---- */
+
+struct walk {
+    const struct view *view;
+    scan_each *each;
+    void *ctx;
+    uint64_t jump; /* where the range met something else than a key: the start of a slot */
+    bool stopped;
+};
+
+/* By a transaction that has seen it live, and may keep it. Who names the key waits for that. */
+static bool is_held(const struct view *v, const struct object *o)
+{
+    struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
+    bool held = v->locks && !v->locking && locks_read_by(v->locks, o->key, o->expire_ms);
+    assert_resume(scope);
+    return held;
+}
+
+/* In a slot the meta records of a database lie together. From any other record the walk jumps to
+ * them: to those of this slot, or if they are behind it, of the next. */
+static bool walk_record(void *ctx, struct bytes key, struct bytes value)
+{
+    struct walk *w = ctx;
+    struct object o;
+    ASSERT(key.size >= 3);
+    uint16_t slot = be16_get(key.data);
+    uint8_t kind = keys_meta_kind(w->view->db);
+
+    if (key.data[2] != kind) {
+        w->jump = scan_slot_place((uint16_t)(slot + (key.data[2] > kind)));
+        return false;
+    }
+    ASSERT(key.size >= KEYS_META_HEAD);
+    if (!object_decode(key, value, &o)) return true;
+    if (w->view->user && !user_may_read(w->view->user, w->view->db, o.key))
+        o = (struct object){0}; /* it counts as work, and as nothing else */
+
+    if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms && !is_held(w->view, &o))
+        o.type = OBJECT_NONE;
+    uint64_t place = scan_slot_place(slot) | (be64_get(key.data + 1) & HASH48_MASK) >> HASH_REST;
+    w->stopped = !w->each(w->ctx, place, &o);
+    return !w->stopped;
+}
+
+bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx)
+{
+    struct walk w = {.view = v, .each = each, .ctx = ctx};
+    struct buf lo = {0}, hi = {0};
+    ASSERT(slot_end <= SLOT_COUNT);
+    if (v->mixed && !view_keys(v)) return !v->missed; /* it would pass all others' slots in vain */
+
+    keys_slot(&hi, slot_end);
+    while (from < scan_slot_place(slot_end)) {
+        keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), v->db,
+                       (from & HASH_MASK) << HASH_REST);
+        enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, &w);
+        if (r != VIEW_FOUND || w.stopped) break;
+        ASSERT(w.jump > from);
+        if (v->mixed) (void)view_work(v, SEEK_NS); /* there may be thousands between two keys */
+        from = w.jump;
+    }
+    buf_deinit(&lo);
+    buf_deinit(&hi);
+    return !v->missed;
+}
+
+struct row_head {
+    uint16_t slot;
+    uint8_t kind;
+};
+
+static bool take_head(void *ctx, struct bytes key, struct bytes value)
+{
+    (void)value;
+    *(struct row_head *)ctx = (struct row_head){be16_get(key.data), key.data[2]};
+    return false;
+}
+
+uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end)
+{
+    struct buf lo = {0}, hi = {0};
+    struct row_head row;
+    uint64_t dbs = 0;
+    keys_slot(&lo, slot);
+    keys_slot(&hi, slot_end);
+    while (view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, take_head, &row) == VIEW_FOUND) {
+        uint8_t db = row.kind > KEYS_DB_META ? row.kind - KEYS_DB_META : 0;
+        if (row.kind == keys_meta_kind(db)) dbs |= 1ull << db;
+        keys_kind(&lo, row.slot, keys_meta_kind(row.kind < KEYS_META ? 0 : db + 1));
+    }
+    buf_deinit(&lo), buf_deinit(&hi);
+    return dbs;
+}
+
+/* The node sends these commands by slot; where the slot is not this group's (it moved meanwhile),
+ * asking again is right: an empty answer would pass for the truth. */
+static bool slot_is_here(const struct view *v, uint64_t slot, struct reply *out)
+{
+    if (slot >= v->slot_lo && slot < v->slot_hi) return true;
+    reply_errorf(out, "TRYAGAIN slot %llu is not served here at the moment",
+                 (unsigned long long)slot);
+    return false;
+}
+
+/* ---- SCAN ---- */
+
+struct scan {
+    struct view *view;
+    const struct scan_options *options;
+    struct reply items;
+    size_t count;
+    uint64_t visited, place; /* place: of the last key visited */
+    uint64_t next;           /* place of the first key not visited */
+};
+
+/* Keys of one place (one hash) are never divided between two calls: a cursor cannot point between
+ * them. */
+static bool scan_one(void *ctx, uint64_t place, const struct object *o)
+{
+    struct scan *s = ctx;
+    bool enough = s->visited >= s->options->count || (s->visited && view_is_spent(s->view));
+    if (enough && place != s->place) {
+        s->next = place;
+        return false;
+    }
+    s->visited++;
+    s->place = place;
+    bool wanted = o->type != OBJECT_NONE && (!s->options->has_type || o->type == s->options->type);
+    if (wanted && scan_finds(s->view, s->options, o->key)) {
+        reply_bulk(&s->items, o->key);
+        s->count++;
+    }
+    return true;
+}
+
+/* SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: this group's part of a page, which the node of
+ * the client makes of one group's after another (node/call/spread.c). Looks at COUNT keys (more
+ * only where hashes are equal), whether they match or not. The reply: the cursor, how many keys
+ * were looked at, the keys. */
+void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct scan_options options;
+    struct buf items = {0};
+    uint64_t cursor;
+
+    if (!scan_cursor_parse(a->v[1], &cursor, out) ||
+        !scan_options_parse(&options, a, 2, OBJECT_NONE, out) ||
+        !slot_is_here(v, cursor >> SCAN_HASH_BITS, out))
+        return;
+
+    struct scan s = {v, &options, reply_part(out, &items), .next = scan_slot_place(v->slot_hi)};
+    if (scan_slots(v, cursor, v->slot_hi, scan_one, &s)) {
+        ASSERT(s.next > cursor);
+        reply_array(out, 3);
+        reply_i64(out, s.next == PLACES_END ? 0 : (int64_t)s.next);
+        reply_i64(out, (int64_t)s.visited);
+        reply_array(out, s.count);
+        reply_append_part(out, &items);
+    }
+    buf_deinit(&items);
+}
+
+/* ---- KEYS and the slot commands ---- */
+
+struct listing {
+    struct view *view;
+    struct scan_options options; /* only the pattern */
+    struct reply items;
+    size_t count, limit;
+    bool all; /* expired keys too */
+};
+
+static bool list_one(void *ctx, uint64_t place, const struct object *o)
+{
+    struct listing *l = ctx;
+    (void)place;
+    if (l->count == l->limit) return false;
+    if ((o->type != OBJECT_NONE || (l->all && o->key.data)) &&
+        scan_finds(l->view, &l->options, o->key)) {
+        reply_bulk(&l->items, o->key);
+        l->count++;
+    }
+    return true;
+}
+
+static void list_reply(struct view *v, struct listing *l, uint16_t slot, uint16_t slot_end,
+                       struct reply *out)
+{
+    struct buf items = {0};
+    l->view = v;
+    l->items = reply_part(out, &items);
+    if (scan_slots(v, scan_slot_place(slot), slot_end, list_one, l)) {
+        reply_array(out, l->count);
+        reply_append_part(out, &items);
+    }
+    buf_deinit(&items);
+}
+
+/* KEYS pattern: the part of the answer that this group has. */
+void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct listing l = {.options = {.pattern = a->v[1], .has_pattern = true}, .limit = SIZE_MAX};
+    list_reply(v, &l, v->slot_lo, v->slot_hi, out);
+}
+
+static bool parse_slot(struct bytes text, uint16_t *slot, struct reply *out)
+{
+    int64_t n;
+    if (!bytes_to_i64(text, &n) || n < 0 || n >= SLOT_COUNT)
+        return reply_error(out, "ERR Invalid or out of range slot"), false;
+    *slot = (uint16_t)n;
+    return true;
+}
+
+static bool count_one(void *ctx, uint64_t place, const struct object *o)
+{
+    (void)place;
+    *(int64_t *)ctx += o->key.data != NULL;
+    return true;
+}
+
+bool scan_reads_all(const struct view *v)
+{
+    const struct user *u = v->user;
+    return !u || (u->selector->of_all & NEED_READ && u->selector->databases >> v->db & 1);
+}
+
+void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    int64_t count = 0;
+    (void)a;
+    if (scan_reads_all(v))
+        reply_i64(out, view_keys(v));
+    else if (scan_slots(v, scan_slot_place(v->slot_lo), v->slot_hi, count_one, &count))
+        reply_i64(out, count);
+}
+
+/* CLUSTER COUNTKEYSINSLOT slot. As in DBSIZE, keys that are expired but not deleted yet count. */
+void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    uint16_t slot;
+    int64_t count = 0;
+    if (!parse_slot(a->v[2], &slot, out) || !slot_is_here(v, slot, out)) return;
+    if (scan_slots(v, scan_slot_place(slot), (uint16_t)(slot + 1), count_one, &count))
+        reply_i64(out, count);
+}
+
+/* CLUSTER GETKEYSINSLOT slot count. The same keys as COUNTKEYSINSLOT counts. */
+void scan_cmd_getkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    uint16_t slot;
+    int64_t limit;
+    if (!parse_slot(a->v[2], &slot, out)) return;
+    if (!bytes_to_i64(a->v[3], &limit)) return reply_error(out, ERR_NOT_INTEGER);
+    if (limit < 0) return reply_error(out, "ERR Invalid number of keys");
+    if (!slot_is_here(v, slot, out)) return;
+
+    struct listing l = {.limit = (size_t)limit, .all = true};
+    list_reply(v, &l, slot, (uint16_t)(slot + 1), out);
+}
+
+#define CENSUS_KEYS 128
+
+struct sampled {
+    int64_t now_ms, seen, expiring;
+    double ttl_ms;
+};
+
+static bool census_one(void *ctx, uint64_t place, const struct object *o)
+{
+    struct sampled *s = ctx;
+    (void)place;
+    s->expiring += o->expire_ms >= 0;
+    if (o->expire_ms > s->now_ms) s->ttl_ms += (double)(o->expire_ms - s->now_ms);
+    return ++s->seen < CENSUS_KEYS;
+}
+
+/* SYNOD CENSUS slot -> the group's keys; how many were looked at, from that slot on; how many of
+ * them expire; in how many ms. */
+void scan_cmd_census(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct sampled s = {v->now_ms};
+    uint16_t slot;
+    if (!parse_slot(a->v[2], &slot, out) || !slot_is_here(v, slot, out)) return;
+    if (scan_slots(v, scan_slot_place(slot), v->slot_hi, census_one, &s) && s.seen < CENSUS_KEYS)
+        (void)scan_slots(v, scan_slot_place(v->slot_lo), slot, census_one, &s);
+    reply_array(out, 4);
+    reply_i64(out, view_keys(v)), reply_i64(out, s.seen), reply_i64(out, s.expiring);
+    reply_i64(out, s.expiring ? (int64_t)(s.ttl_ms / (double)s.expiring) : 0);
+}
+
+/* ---- RANDOMKEY ---- */
+
+#define SAMPLE 16 /* keys to choose among: evens out the gaps between hashes */
+
+struct sample {
+    struct view *view;
+    struct buf chosen;
+    uint64_t end; /* stop at this place */
+    uint32_t seen;
+};
+
+/* Reservoir of one: the n-th key replaces the choice with probability 1/n. */
+static bool sample_one(void *ctx, uint64_t place, const struct object *o)
+{
+    struct sample *s = ctx;
+    if (place >= s->end || s->seen == SAMPLE) return false;
+    if (o->type == OBJECT_NONE) return true;
+    s->seen++;
+    if (prng_below(&s->view->random, s->seen) == 0) {
+        buf_clear(&s->chosen);
+        buf_append_bytes(&s->chosen, o->key);
+    }
+    return s->seen < SAMPLE;
+}
+
+/* RANDOMKEY: one of the SAMPLE keys that follow a random place, round the group's end if need be.
+ * Nil: no key in this group. */
+void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    (void)a;
+    uint64_t lo = scan_slot_place(v->slot_lo), hi = scan_slot_place(v->slot_hi);
+    uint64_t from = lo + prng_below(&v->random, hi - lo);
+    struct sample s = {.view = v, .end = hi};
+
+    bool ok = scan_slots(v, from, v->slot_hi, sample_one, &s);
+    s.end = from;
+    ok = ok && scan_slots(v, lo, v->slot_hi, sample_one, &s);
+    if (!ok) {
+        /* missed: run again */
+    } else if (s.seen) {
+        reply_bulk(out, buf_bytes(&s.chosen));
+    } else {
+        reply_nil(out);
+    }
+    buf_deinit(&s.chosen);
+}

@@ -1,0 +1,294 @@
+#include "redis/command/scan_txn.h"
+#include "base/mem.h"
+#include "redis/command/database.h"
+#include "redis/command/scan.h"
+#include "redis/acl/user.h"
+#include "shard/effects.h"
+#include "shard/remote_rows.h"
+
+#include <stdlib.h>
+
+#define PAGE_KEYS  1000 /* that match: few enough for Lua's unpack */
+#define PAGE_BYTES (1u << 20)
+#define PAGE_NS    2000000
+#define WORK_MAX   100000000  /* ns, of one page whatever its pattern */
+#define FOUND_MAX  (8u << 20) /* bytes of pages for one command */
+#define FLUSH_MAX  50000      /* keys: each is locked and deleted by itself */
+#define ERR_MANY                                                                                   \
+    "ERR too many keys for a script or a transaction; nothing was done: send the command by "      \
+    "itself"
+#define PLACES_END scan_slot_place(SLOT_COUNT)
+
+/* Keys as a page has them. */
+struct found {
+    struct view *view;
+    struct scan_options options;
+    struct buf keys;
+    uint64_t count, looked;
+    uint64_t last, next; /* places: of the last key, and where it goes on */
+    bool mixed;
+};
+
+static void found_add(struct found *f, const struct object *o)
+{
+    buf_blob(&f->keys, o->key);
+    buf_u8(&f->keys, o->type), buf_u64(&f->keys, (uint64_t)o->expire_ms),
+        buf_u64(&f->keys, o->objid);
+    f->count++;
+}
+
+static bool found_next(struct reader *r, struct object *o)
+{
+    if (!reader_left(r)) return false;
+    *o = (struct object){.key = reader_blob(r)};
+    o->type = reader_u8(r), o->expire_ms = (int64_t)reader_u64(r), o->objid = reader_u64(r);
+    o->slot = slot_of(o->key);
+    return !r->bad;
+}
+
+static bool look_at(void *ctx, uint64_t place, const struct object *o)
+{
+    struct found *f = ctx;
+    if (place < f->next && scan_finds(f->view, &f->options, o->key)) found_add(f, o);
+    return place < f->next;
+}
+
+void walk_page_at(struct buf *out, struct bytes page, uint16_t slot)
+{
+    keys_kind(out, slot, KEYS_PAGE);
+    buf_u8(out, walk_page_db(page)), buf_u64(out, scan_slot_place(slot));
+    buf_append_bytes(out, keys_user(page, WALK_PAGE_HEAD));
+}
+
+/* ---- at a leader ---- */
+
+static bool fill_page(void *ctx, uint64_t place, const struct object *o)
+{
+    struct found *f = ctx;
+    bool full = f->count >= PAGE_KEYS || f->keys.size > PAGE_BYTES || f->view->work > PAGE_NS;
+    if (full && f->looked && place != f->last) return f->next = place, false;
+    f->last = place;
+    f->looked++;
+    return look_at(f, place, o);
+}
+
+bool walk_page(struct view *v, struct bytes key, struct buf *out)
+{
+    struct reader r = reader_of(keys_user(key, 4));
+    struct found f = {v, .next = scan_slot_place(v->slot_hi)};
+    struct buf page = {0};
+    uint64_t place = reader_u64(&r);
+    bool counts = !reader_left(&r);
+    f.options = (struct scan_options){.pattern = reader_blob(&r), .has_pattern = true};
+    v->work_max = WORK_MAX;
+    /* A count is of the whole group, so that must begin where the one before has ended. */
+    uint64_t first = scan_slot_place(v->slot_lo);
+    if (counts ? place != first : place < first || place >= f.next)
+        return view_refuse(v, VIEW_FOREIGN), false;
+    if (counts || scan_slots(v, place, v->slot_hi, fill_page, &f)) {
+        buf_u64(&page, f.next), buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.looked),
+            buf_u8(&page, v->mixed);
+        buf_append_bytes(&page, buf_bytes(&f.keys));
+        rows_encode_one(key, buf_bytes(&page), out);
+    }
+    buf_deinit(&page), buf_deinit(&f.keys);
+    return !v->missed;
+}
+
+/* ---- at the coordinator ---- */
+
+static enum view_result no_rows(void *ctx, struct bytes lo, struct bytes hi, bool reverse,
+                                view_each *each, void *each_ctx)
+{
+    (void)ctx, (void)lo, (void)hi, (void)reverse, (void)each, (void)each_ctx;
+    return VIEW_ABSENT;
+}
+
+/* What the transaction itself has written, from there to f->next. */
+static void add_own(struct found *f, uint64_t from)
+{
+    struct view *v = f->view;
+    struct view_source source = v->source;
+    const struct user *user = v->user;
+    uint64_t work_max = v->work_max;
+    v->source.range = no_rows, v->user = NULL, v->work_max = v->work + WORK_MAX;
+    (void)scan_slots(v, from, (uint16_t)(((f->next - 1) >> SCAN_HASH_BITS) + 1), look_at, f);
+    v->source = source, v->user = user, v->work_max = work_max;
+}
+
+/* The keys of the page at f->next, which moves on. False: there is none, or the view missed. */
+static bool open_page(struct found *f, struct reader *keys)
+{
+    struct buf key = {0};
+    struct bytes page;
+    uint64_t from = f->next;
+    if (from >= PLACES_END) return false;
+    keys_kind(&key, (uint16_t)(from >> SCAN_HASH_BITS), KEYS_PAGE);
+    buf_u8(&key, f->view->db), buf_u64(&key, from);
+    if (f->options.has_pattern) buf_blob(&key, f->options.pattern);
+    (void)view_get(f->view, buf_bytes(&key), &page);
+    buf_deinit(&key);
+    *keys = reader_of(page);
+    f->next = reader_u64(keys), f->looked += reader_u64(keys), f->mixed |= reader_u8(keys);
+    return f->next > from && f->next <= PLACES_END;
+}
+
+/* The same, and they are added. */
+static bool read_page(struct found *f)
+{
+    struct view *v = f->view;
+    struct buf key = {0};
+    struct reader r;
+    uint64_t from = f->next;
+    if (!open_page(f, &r)) return false;
+    for (struct object o; found_next(&r, &o);) {
+        keys_meta(&key, o.slot, v->db, o.key);
+        if (!view_has_written(v, buf_bytes(&key))) found_add(f, &o);
+    }
+    buf_deinit(&key);
+    if (f->options.has_pattern) add_own(f, from);
+    return !v->missed;
+}
+
+/* Each page that is missing costs an evaluation, so none is looked into before all are there.
+ * False: missed, or answered. */
+static bool read_all(struct found *f, struct reply *out)
+{
+    struct found skim = {f->view, f->options};
+    size_t size = f->keys.size;
+    for (struct reader r; size <= FOUND_MAX && open_page(&skim, &r);) size += reader_left(&r);
+    if (size > FOUND_MAX) return reply_error(out, ERR_MANY), false;
+    for (f->next = 0; read_page(f);) continue;
+    return !f->view->missed;
+}
+
+/* How many of what was found the asker is shown; of these, those in [from, to) are appended. */
+static size_t show(const struct found *f, size_t from, size_t to, struct reply *out)
+{
+    const struct view *v = f->view;
+    size_t count = 0;
+    struct reader r = reader_of(buf_bytes(&f->keys));
+    for (struct object o; !v->missed && found_next(&r, &o);) {
+        if (!o.type || (o.expire_ms >= 0 && o.expire_ms < v->now_ms)) continue;
+        if (f->options.has_type && o.type != f->options.type) continue;
+        if (v->user && !user_may_read(v->user, v->db, o.key)) continue;
+        if (count >= from && count < to) reply_bulk(out, o.key);
+        count++;
+    }
+    return count;
+}
+
+static void show_all(const struct found *f, struct reply *out)
+{
+    reply_array(out, show(f, 0, 0, out));
+    (void)show(f, 0, SIZE_MAX, out);
+}
+
+static void keys(struct found *f, struct bytes pattern, struct reply *out)
+{
+    f->options.pattern = pattern;
+    if (read_all(f, out)) show_all(f, out);
+}
+
+static void scan(struct found *f, const struct cmd_args *a, struct reply *out)
+{
+    struct scan_options *o = &f->options;
+    if (!scan_cursor_parse(a->v[1], &f->next, out) ||
+        !scan_options_parse(o, a, 2, OBJECT_NONE, out))
+        return;
+    if (!o->has_pattern) o->pattern = BYTES("*"), o->has_pattern = true;
+    while (f->looked <= o->count && read_page(f)) continue;
+    reply_array(out, 2);
+    reply_bulk_i64(out, (int64_t)(f->next % PLACES_END));
+    show_all(f, out);
+}
+
+static void dbsize(struct found *f, struct reply *out)
+{
+    struct view *v = f->view;
+    f->options.has_pattern = !scan_reads_all(v);
+    if (!read_all(f, out)) return;
+    if (f->options.has_pattern) return reply_i64(out, (int64_t)show(f, 0, 0, out));
+    int64_t count = (int64_t)f->looked;
+    struct reader r = reader_of(buf_bytes(&v->effects));
+    for (struct effect e; effects_next(&r, &e) == 1;)
+        if (e.op == EFFECT_COUNT && e.db == v->db) count += e.delta;
+    reply_i64(out, count);
+}
+
+/* From a random place to the end, then from the beginning: of the first page that has any. */
+static void randomkey(struct found *f, struct reply *out)
+{
+    struct prng *random = &f->view->random;
+    for (int round = 0; round < 2; round++) {
+        f->next = round ? 0 : prng_below(random, PLACES_END);
+        for (; read_page(f); buf_clear(&f->keys)) {
+            size_t count = show(f, 0, 0, out), at = count ? prng_below(random, count) : 0;
+            if (show(f, at, at + 1, out)) return;
+        }
+    }
+    reply_nil(out);
+}
+
+static int key_order(const void *a, const void *b)
+{
+    return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+/* In their order, in which the coordinator keeps them. */
+static void lock_found(const struct found *f)
+{
+    struct bytes *key = mem_alloc((f->count + 1) * sizeof *key);
+    struct reader r = reader_of(buf_bytes(&f->keys));
+    size_t count = 0;
+    for (struct object o; found_next(&r, &o);) key[count++] = o.key;
+    qsort(key, count, sizeof *key, key_order);
+    for (size_t i = 0; i < count; i++) (void)view_touch(f->view, key[i], true);
+    mem_free(key);
+}
+
+static void flush(struct found *f, bool all, struct reply *out)
+{
+    struct view *v = f->view;
+    uint64_t count[KEYS_DATABASES] = {0}; /* of keys up to each one's last */
+    uint8_t own = v->db;
+    for (v->db = 0; v->db < v->databases; v->db++) {
+        bool may_have = all ? !v->db || f->mixed || v->dbs_written >> v->db & 1 : v->db == own;
+        if (may_have && !read_all(f, out)) return;
+        count[v->db] = f->count;
+    }
+    if (f->count > FLUSH_MAX) return reply_error(out, ERR_MANY);
+    struct reader r = reader_of(buf_bytes(&f->keys));
+    struct object o;
+    lock_found(f);
+    v->db = 0;
+    for (uint64_t i = 0; !v->missed && found_next(&r, &o); i++) {
+        while (i >= count[v->db]) v->db++;
+        if (!o.type) o.type = OBJECT_STRING; /* it has expired, and is still there */
+        object_delete(v, &o);
+    }
+    buf_clear(&v->facts); /* a flush has no events */
+    reply_ok(out);
+}
+
+void walk_run(const struct command *c, struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct found f = {v, .options = {.pattern = BYTES("*"), .has_pattern = true}};
+    uint8_t db = v->db;
+    if (!view_coordinates(v)) return;
+    if (v->interactive)
+        return reply_errorf(out,
+                            "ERR '%s' is not allowed between BEGIN and COMMIT: all writers would "
+                            "wait for this client",
+                            c->name);
+    switch (c->spread) {
+    case CMD_SPREAD_CONCAT: keys(&f, a->v[1], out); break;
+    case CMD_SPREAD_CURSOR: scan(&f, a, out); break;
+    case CMD_SPREAD_SUM: dbsize(&f, out); break;
+    case CMD_SPREAD_ANY: randomkey(&f, out); break;
+    default:
+        if (database_flush_parse(a, out)) flush(&f, c->spread == CMD_SPREAD_OK, out);
+    }
+    v->db = db;
+    buf_deinit(&f.keys);
+}

@@ -1,0 +1,207 @@
+#include "redis/encoding/collection.h"
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "shard/key_layout.h"
+
+#define HEADS_SPARE 64 /* they seldom grow by more */
+
+static void open(struct view *v, struct collection *c)
+{
+    c->heads = buf_copy(c->o.string);
+    c->o.string = c->was.string = (struct bytes){0};
+    struct reader r = reader_of(buf_bytes(&c->heads));
+    c->rows = (struct elements_rows){.view = v, .slot = c->o.slot, .objid = c->o.objid};
+    (void)elements_allocates(&c->rows, c->heads.size); /* if refused, the next read fails */
+    if (reader_left(&r))
+        c->rows.last = reader_varint(&r);
+    else if (v->run_id_start)
+        c->rows.last = v->run_id_start;
+    for (unsigned i = 0; i < COLLECTION_MAPS; i++) {
+        c->map[i] = (struct elements){.rows = &c->rows};
+        if (!reader_left(&r)) continue;
+        bool sound = elements_get(&c->map[i], &c->rows, &r);
+        ASSERT(sound); /* the engine checks its checksums */
+    }
+}
+
+void collection_of(struct view *v, const struct object *o, struct collection *c)
+{
+    c->was = c->o = *o;
+    c->replaces = false;
+    open(v, c);
+}
+
+void collection_new(struct view *v, const struct object *o, uint8_t type, struct collection *c)
+{
+    c->was = *o;
+    c->replaces = o->type != OBJECT_NONE;
+    c->o = (struct object){
+        .maps = true, .type = type, .slot = o->slot, .key = o->key, .expire_ms = -1};
+    open(v, c);
+}
+
+bool collection_get(struct view *v, struct bytes key, uint8_t type, struct collection *c,
+                    struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, key, type, &o, out) == OBJECT_MISSED) return false;
+    if (o.type == OBJECT_NONE)
+        collection_new(v, &o, type, c);
+    else
+        collection_of(v, &o, c);
+    return true;
+}
+
+static void write_heads(struct collection *c)
+{
+    struct buf heads = {0};
+    if (c->o.count == 0) {
+        object_delete(c->rows.view, &c->was);
+        return;
+    }
+    (void)buf_reserve(&heads, c->heads.size + HEADS_SPARE);
+    buf_varint(&heads, c->rows.last);
+    for (unsigned i = 0; i < collection_maps(c->o.type); i++) elements_put(&c->map[i], &heads);
+    c->o.string = buf_bytes(&heads);
+    if (!bytes_equal(c->o.string, buf_bytes(&c->heads)))
+        object_put_collection(c->rows.view, &c->was, &c->o);
+    buf_deinit(&heads);
+}
+
+/* Nodes below ELEMENTS_LONG_ID_LEVEL would misread a long run id. */
+static bool ids_are_writable(const struct elements_rows *rows)
+{
+    return rows->last <= ELEMENTS_SHORT_ID_MAX || rows->view->level >= ELEMENTS_LONG_ID_LEVEL ||
+           MUTANT(MUTANT_RUN_ID_UNGATED);
+}
+
+void collection_end(struct collection *c)
+{
+    bool changed = c->replaces || c->rows.changed.count;
+    for (unsigned i = 0; i < COLLECTION_MAPS; i++)
+        changed |= c->map[i].own.data && c->map[i].root.data == c->map[i].own.data;
+    if (!c->rows.view->missed && changed && !ids_are_writable(&c->rows))
+        view_refuse(c->rows.view, VIEW_NO_RUN_IDS);
+    if (!c->rows.view->missed && changed) {
+        c->o.count = collection_count(c);
+        if (c->o.count) elements_write(&c->rows);
+        if (c->was.type && !c->replaces) events_note(c->rows.view, EVENT_WROTE, c->o.key);
+        c->o.objid = c->rows.objid;
+        write_heads(c);
+    }
+    buf_deinit(&c->heads);
+    for (unsigned i = 0; i < COLLECTION_MAPS; i++) elements_deinit(&c->map[i]);
+    elements_rows_deinit(&c->rows);
+}
+
+/* ---- measuring ---- */
+
+static bool add_row(void *ctx, struct bytes key, struct bytes value)
+{
+    *(uint64_t *)ctx += key.size + value.size + OBJECT_ROW_OVERHEAD;
+    return true;
+}
+
+static uint64_t bytes_of_rows(struct view *v, const struct object *o)
+{
+    struct buf lo = {0}, hi = {0};
+    uint64_t bytes = 0;
+    keys_sub(&lo, o->slot, o->objid, (struct bytes){0});
+    keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
+    (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, add_row, &bytes);
+    buf_deinit(&lo), buf_deinit(&hi);
+    return bytes;
+}
+
+/* Each sample stands for an equal share of the entries, and is taken from the middle of it. */
+static uint64_t estimate_rows(struct elements *e, uint64_t samples)
+{
+    struct elements_place p;
+    double sum = 0;
+    if (!e->depth) return 0;
+    if (samples > e->count) samples = e->count;
+    double share = (double)e->count / (double)samples;
+    for (uint64_t i = 0; i < samples; i++) {
+        if (!elements_at(e, (uint64_t)(((double)i + 0.5) * share), &p)) return 0;
+        double size = (double)(varint_size(p.key.size) + p.key.size + varint_size(p.value.size) +
+                               p.value.size);
+        double part_of_run = size / (double)p.level[e->depth].run.size;
+        sum += size + part_of_run * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD);
+    }
+    return (uint64_t)(sum * share);
+}
+
+uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t samples)
+{
+    struct collection c;
+    uint64_t bytes = o->string.size;
+    if (!o->objid) return bytes;
+    if (samples == 0 || samples >= o->count) return bytes + bytes_of_rows(v, o);
+    collection_of(v, o, &c);
+    for (unsigned i = 0; i < collection_maps(o->type); i++)
+        bytes += estimate_rows(&c.map[i], samples);
+    collection_end(&c);
+    return bytes;
+}
+
+/* ---- copying ---- */
+
+static bool measure_row(void *ctx, struct bytes key, struct bytes value)
+{
+    size_t *size = ctx, name = key.size - KEYS_SUB_HEAD;
+    *size += varint_size(name) + name + varint_size(value.size) + value.size;
+    return *size <= COMMAND_VALUE_MAX;
+}
+
+static bool copy_row(void *ctx, struct bytes key, struct bytes value)
+{
+    buf_blob(ctx, keys_user(key, KEYS_SUB_HEAD));
+    buf_blob(ctx, value);
+    return true;
+}
+
+/* As blobs: name, value. Rows come by and by, with an evaluation from the start each time, so none
+ * is copied before all are there. False: missed, or answered. */
+static bool read_rows(struct view *v, const struct object *o, struct buf *rows, struct reply *out)
+{
+    struct buf lo = {0}, hi = {0};
+    size_t size = 0;
+    keys_sub(&lo, o->slot, o->objid, (struct bytes){0});
+    keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
+    uint64_t work = v->work;
+    enum view_result end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, measure_row, &size);
+    if (end == VIEW_FOUND) reply_error(out, COLLECTION_ERR_COPY);
+    if (end == VIEW_ABSENT) {
+        v->work = work; /* rows count once */
+        (void)buf_reserve(rows, size);
+        end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, copy_row, rows);
+    }
+    buf_deinit(&lo), buf_deinit(&hi);
+    return end == VIEW_ABSENT;
+}
+
+/* Runs are named by numbers of their own object, so they are copied as they are. */
+#define COPY_NS 250 /* for an element, roughly */
+
+bool collection_copy(struct view *v, const struct object *from, const struct object *to,
+                     struct reply *out)
+{
+    if (!view_work(v, from->count * COPY_NS)) return false;
+    struct buf rows = {0}, key = {0}, heads = buf_copy(from->string);
+    struct object o = *from;
+    bool ok = !from->objid || read_rows(v, from, &rows, out);
+    if (ok) {
+        o.slot = to->slot;
+        o.key = to->key;
+        o.string = buf_bytes(&heads);
+        if (o.objid) o.objid = view_new_objid(v);
+        object_put_collection(v, to, &o);
+    }
+    struct reader r = reader_of(buf_bytes(&rows));
+    while (ok && reader_left(&r)) {
+        keys_sub(&key, o.slot, o.objid, reader_blob(&r));
+        view_put(v, buf_bytes(&key), reader_blob(&r));
+    }
+    buf_deinit(&rows), buf_deinit(&key), buf_deinit(&heads);
+    return ok;
+}

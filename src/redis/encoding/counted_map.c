@@ -1,0 +1,806 @@
+#include "redis/encoding/counted_map.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+#include "shard/key_layout.h"
+
+#include <stdlib.h>
+
+#define ROOT      0    /* in place of an id */
+#define CHANGE_NS 1250 /* roughly what a change takes; */
+#define APPEND_NS 200  /* ... at the end, one after another */
+#define RUN_SPARE 64   /* a run that is copied is about to grow by an entry, most often */
+#define BELOW_MIN 4    /* an inner run is not cut into shorter ones, however long the keys are */
+
+/* ---- entries ---- */
+
+struct entry {
+    struct bytes key, value;
+    size_t end; /* offset of the next one */
+};
+
+static inline struct entry entry_read(struct bytes run, size_t at)
+{
+    struct reader r = {run.data + at, run.data + run.size, false};
+    struct entry x = {.key = reader_blob(&r)};
+    x.value = reader_blob(&r);
+    x.end = (size_t)(r.at - run.data);
+    ASSERT(!r.bad);
+    return x;
+}
+
+static size_t blob_size(struct bytes s)
+{
+    return varint_size(s.size) + s.size;
+}
+
+static uint8_t *blob_write(uint8_t *at, struct bytes s)
+{
+    at = varint_write(at, s.size);
+    if (s.size) memcpy(at, s.data, s.size);
+    return at + s.size;
+}
+
+struct below { /* what an inner run says of a run */
+    uint64_t id;
+    uint64_t count;
+};
+
+static inline struct below below_read(struct bytes value)
+{
+    struct reader r = reader_of(value);
+    struct below b = {.id = reader_varint(&r)};
+    if (MUTANT(MUTANT_RUN_ID_32)) b.id = (uint32_t)b.id;
+    b.count = reader_varint(&r);
+    ASSERT(!r.bad && b.id != ROOT && b.count);
+    return b;
+}
+
+static void below_put(struct buf *out, struct bytes key, struct below b)
+{
+    buf_blob(out, key);
+    buf_u8(out, (uint8_t)(varint_size(b.id) + varint_size(b.count)));
+    buf_varint(out, b.id);
+    buf_varint(out, b.count);
+}
+
+/* ---- runs ---- */
+
+#define NAME_SHORT  4 /* bytes of a run's key after the object's prefix */
+#define NAME_LONG   12
+#define ROW_KEY_MAX (KEYS_SUB_HEAD + NAME_LONG)
+
+void elements_row_key(struct buf *out, uint16_t slot, uint64_t objid, uint64_t id)
+{
+    uint8_t name[NAME_LONG] = {0xff, 0xff, 0xff, 0xff};
+    size_t size = id > ELEMENTS_SHORT_ID_MAX ? NAME_LONG : NAME_SHORT;
+    be64_put(name + NAME_LONG - 8, id);
+    keys_sub(out, slot, objid, bytes_of(name + NAME_LONG - size, size));
+}
+
+bool elements_row_id(struct bytes key, uint64_t *id)
+{
+    bool is_short = key.size == KEYS_SUB_HEAD + NAME_SHORT;
+    if ((!is_short && key.size != ROW_KEY_MAX) || key.data[2] != KEYS_SUB) return false;
+    *id = be64_get(key.data + key.size - 8);
+    if (is_short) *id &= ELEMENTS_SHORT_ID_MAX;
+    return is_short ||
+           (*id > ELEMENTS_SHORT_ID_MAX && be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
+}
+
+static void miss_all(const struct elements_rows *r)
+{
+    uint8_t room[2][KEYS_SUB_HEAD];
+    struct buf lo = {room[0], 0, sizeof room[0]}, hi = {room[1], 0, sizeof room[1]};
+    keys_sub(&lo, r->slot, r->objid, (struct bytes){0});
+    keys_sub(&hi, r->slot, r->objid + 1, (struct bytes){0});
+    view_miss_all(r->view, buf_bytes(&lo), buf_bytes(&hi));
+}
+
+/* *own: its copy in `changed`, if there is one. */
+static bool run_load(struct elements *e, uint64_t id, struct bytes *run, struct buf **own)
+{
+    struct elements_rows *r = e->rows;
+    *own = map_get(&r->changed, id);
+    if (*own) return *run = buf_bytes(*own), true;
+
+    uint8_t room[ROW_KEY_MAX];
+    struct buf key = {room, 0, sizeof room};
+    ASSERT(r->objid);
+    elements_row_key(&key, r->slot, r->objid, id);
+    enum view_result got = view_get(r->view, buf_bytes(&key), run);
+    ASSERT(got != VIEW_ABSENT); /* the engine checks its checksums: it returns what we wrote */
+    if (got == VIEW_MISS && r->whole) miss_all(r);
+    return got == VIEW_FOUND;
+}
+
+bool elements_allocates(struct elements_rows *r, size_t size)
+{
+    r->memory += size;
+    return view_allocates(r->view, size);
+}
+
+/* A run in memory of its own. */
+static struct buf *run_own(struct elements *e, uint64_t id, struct bytes run)
+{
+    if (id == ROOT) {
+        if (!e->own.data || run.data != e->own.data) {
+            buf_clear(&e->own);
+            buf_append_bytes(&e->own, run);
+        }
+        return &e->own;
+    }
+    struct buf *own = map_get(&e->rows->changed, id);
+    if (own) return own;
+    own = mem_zalloc(sizeof *own);
+    (void)buf_reserve(own, run.size + RUN_SPARE);
+    buf_append_bytes(own, run);
+    map_put(&e->rows->changed, id, own);
+    return own;
+}
+
+static struct buf *run_new(struct elements *e, struct bytes run, uint64_t *id)
+{
+    *id = ++e->rows->last;
+    return run_own(e, *id, run);
+}
+
+static void run_drop(struct elements *e, uint64_t id)
+{
+    buf_clear(run_own(e, id, (struct bytes){0}));
+}
+
+/* Level l's run becomes this one of `changed`. */
+static void stand_in(struct elements_place *p, unsigned l, uint64_t id, struct buf *own)
+{
+    p->level[l].id = id;
+    p->level[l].own = own;
+    p->level[l].run = buf_bytes(own);
+}
+
+/* Makes room for `size` bytes in level l's run, in place of `drop` at `at`; returns where. */
+static uint8_t *make_room(struct elements *e, struct elements_place *p, unsigned l, size_t at,
+                          size_t drop, size_t size)
+{
+    struct buf *b = p->level[l].own;
+    if (!b) {
+        size_t runs = e->rows->changed.count;
+        b = run_own(e, p->level[l].id, p->level[l].run);
+        if (e->rows->changed.count > runs) (void)elements_allocates(e->rows, b->size);
+    }
+    ASSERT(at + drop <= b->size);
+    if (size != drop) {
+        size_t rest = b->size - at - drop;
+        (void)buf_reserve(b, size);
+        if (rest) memmove(b->data + at + size, b->data + at + drop, rest);
+        b->size = at + size + rest;
+    }
+    stand_in(p, l, p->level[l].id, b);
+    if (l == 0) e->root = p->level[0].run;
+    return b->data + at;
+}
+
+/* Puts `in` in place of `drop` bytes at p's place in level l. */
+static void splice(struct elements *e, struct elements_place *p, unsigned l, size_t drop,
+                   struct bytes in)
+{
+    uint8_t *here = make_room(e, p, l, p->level[l].at, drop, in.size);
+    if (in.size) memcpy(here, in.data, in.size);
+}
+
+/* ---- reading and writing the map's head ---- */
+
+bool elements_get(struct elements *e, struct elements_rows *rows, struct reader *in)
+{
+    *e = (struct elements){.rows = rows};
+    e->depth = (uint8_t)reader_bounded(in, ELEMENTS_DEPTH - 1);
+    e->count = reader_varint(in);
+    e->root = reader_blob(in);
+    return !in->bad && (e->count == 0) == (e->root.size == 0);
+}
+
+void elements_put(const struct elements *e, struct buf *out)
+{
+    buf_varint(out, e->depth);
+    buf_varint(out, e->count);
+    buf_blob(out, e->root);
+}
+
+void elements_deinit(struct elements *e)
+{
+    buf_deinit(&e->own);
+}
+
+void elements_rows_deinit(struct elements_rows *r)
+{
+    size_t at = 0;
+    uint64_t id;
+    void *run;
+    while (map_next(&r->changed, &at, &id, &run)) {
+        buf_deinit(run);
+        mem_free(run);
+    }
+    map_deinit(&r->changed);
+    view_frees(r->view, r->memory);
+    r->memory = 0;
+}
+
+static int by_id(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+    return (x > y) - (x < y);
+}
+
+/* In order of their ids, so that equal histories make equal bytes. */
+void elements_write(struct elements_rows *r)
+{
+    uint32_t count = (uint32_t)r->changed.count, n = 0;
+    if (!count) return;
+    uint64_t *ids = mem_alloc(count * sizeof *ids);
+    uint8_t room[ROW_KEY_MAX];
+    struct buf key = {room, 0, sizeof room};
+    size_t at = 0;
+    uint64_t id;
+    void *run;
+
+    while (map_next(&r->changed, &at, &id, &run)) ids[n++] = id;
+    qsort(ids, count, sizeof *ids, by_id);
+    if (!r->objid) r->objid = view_new_objid(r->view);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct buf *b = map_get(&r->changed, ids[i]);
+        elements_row_key(&key, r->slot, r->objid, ids[i]);
+        if (b->size)
+            view_put(r->view, buf_bytes(&key), buf_bytes(b));
+        else
+            view_del(r->view, buf_bytes(&key));
+    }
+    mem_free(ids);
+}
+
+/* ---- finding ---- */
+
+static bool arrive(const struct elements *e, struct elements_place *p)
+{
+    const struct bytes run = p->level[e->depth].run;
+    if (p->level[e->depth].at == run.size) return false;
+    struct entry x = entry_read(run, p->level[e->depth].at);
+    p->key = x.key;
+    p->value = x.value;
+    return true;
+}
+
+/* Loads the run that level l's place names, at its beginning. */
+static bool enter(struct elements *e, struct elements_place *p, unsigned l)
+{
+    struct below b = below_read(entry_read(p->level[l].run, p->level[l].at).value);
+    p->level[l + 1].id = b.id;
+    p->level[l + 1].at = 0;
+    return run_load(e, b.id, &p->level[l + 1].run, &p->level[l + 1].own);
+}
+
+static void begin(const struct elements *e, struct elements_place *p)
+{
+    p->level[0].id = ROOT;
+    p->level[0].run = e->root;
+    p->level[0].own = NULL;
+    p->level[0].at = 0;
+    p->rank = 0;
+}
+
+/* A key that is looked for, and its first bytes as a number: most keys differ there. */
+struct sought {
+    struct bytes key;
+    uint64_t head;
+};
+
+static inline uint64_t head_of(struct bytes key)
+{
+    uint64_t head = 0;
+    if (key.size >= 8) return be64_get(key.data);
+    for (size_t i = 0; i < key.size; i++) head |= (uint64_t)key.data[i] << (56 - 8 * i);
+    return head;
+}
+
+/* As bytes_compare(key, s->key). */
+static inline int compare(struct bytes key, const struct sought *s)
+{
+    uint64_t head = head_of(key);
+    if (head != s->head) return head < s->head ? -1 : 1;
+    return bytes_compare(key, s->key);
+}
+
+/* In an inner run: to the run that has the entry of this rank (or the last one), or where the key
+ * belongs. */
+static void choose(struct elements_place *p, unsigned l, const struct sought *key, uint64_t rank)
+{
+    struct bytes run = p->level[l].run;
+    struct entry x = entry_read(run, 0);
+    while (x.end < run.size) {
+        struct entry next = entry_read(run, x.end);
+        uint64_t count = below_read(x.value).count;
+        if (key ? compare(next.key, key) > 0 : rank - p->rank < count) break;
+        p->rank += count;
+        p->level[l].at = x.end;
+        x = next;
+    }
+}
+
+bool elements_at(struct elements *e, uint64_t rank, struct elements_place *p)
+{
+    ASSERT(rank <= e->count);
+    begin(e, p);
+    for (unsigned l = 0; l < e->depth; l++) {
+        choose(p, l, NULL, rank);
+        if (!enter(e, p, l)) return false;
+    }
+    struct bytes run = p->level[e->depth].run;
+    size_t at = 0;
+    for (; p->rank < rank; p->rank++) at = entry_read(run, at).end;
+    p->level[e->depth].at = at;
+    return arrive(e, p);
+}
+
+/* To where the key is, or belongs, in its run. */
+static bool search(struct elements *e, struct bytes key, struct elements_place *p)
+{
+    struct sought sought = {key, head_of(key)};
+    begin(e, p);
+    for (unsigned l = 0; l < e->depth; l++) {
+        choose(p, l, &sought, 0);
+        if (!enter(e, p, l)) return false;
+    }
+    struct bytes run = p->level[e->depth].run;
+    for (size_t at = 0; at < run.size; p->rank++) {
+        struct entry x = entry_read(run, at);
+        if (compare(x.key, &sought) >= 0) break;
+        p->level[e->depth].at = at = x.end;
+    }
+    return true;
+}
+
+bool elements_find(struct elements *e, struct bytes key, struct elements_place *p)
+{
+    return search(e, key, p) && arrive(e, p) && bytes_equal(p->key, key);
+}
+
+/* From a run's end to the beginning of the next one. */
+static bool next_run(struct elements *e, struct elements_place *p)
+{
+    unsigned l = e->depth;
+    while (l > 0) {
+        l--;
+        size_t end = entry_read(p->level[l].run, p->level[l].at).end;
+        if (end == p->level[l].run.size) continue;
+        p->level[l].at = end;
+        for (; l < e->depth; l++)
+            if (!enter(e, p, l)) return false;
+        return arrive(e, p);
+    }
+    return false;
+}
+
+bool elements_from(struct elements *e, struct bytes key, struct elements_place *p)
+{
+    if (!search(e, key, p)) return false;
+    if (arrive(e, p)) return true;
+    p->rank += MUTANT(MUTANT_RUN_RANK);
+    return next_run(e, p);
+}
+
+bool elements_next(struct elements *e, struct elements_place *p)
+{
+    unsigned l = e->depth;
+    p->level[l].at = entry_read(p->level[l].run, p->level[l].at).end;
+    p->rank++;
+    return arrive(e, p) || next_run(e, p);
+}
+
+/* The last entry that begins before `at`. */
+static size_t entry_before(struct bytes run, size_t at)
+{
+    size_t here = 0;
+    for (size_t end; (end = entry_read(run, here).end) < at;) here = end;
+    return here;
+}
+
+bool elements_previous(struct elements *e, struct elements_place *p)
+{
+    unsigned l = e->depth;
+    if (p->rank == 0) return false;
+    while (p->level[l].at == 0) l--;
+    p->level[l].at = entry_before(p->level[l].run, p->level[l].at);
+    for (; l < e->depth; l++) {
+        if (!enter(e, p, l)) return false;
+        p->level[l + 1].at = entry_before(p->level[l + 1].run, p->level[l + 1].run.size);
+    }
+    p->rank--;
+    return arrive(e, p);
+}
+
+/* ---- changing ---- */
+
+/* What level l's place says of the run below: `delta` entries more. */
+static void recount(struct elements *e, struct elements_place *p, unsigned l, int64_t delta)
+{
+    struct buf new = {0};
+    struct entry x = entry_read(p->level[l].run, p->level[l].at);
+    struct below b = below_read(x.value);
+    uint32_t size = varint_size(b.count);
+    b.count += (uint64_t)delta;
+    if (varint_size(b.count) == size) { /* most often: it is the entry's end */
+        varint_write(make_room(e, p, l, x.end - size, size, size), b.count);
+        return;
+    }
+    below_put(&new, x.key, b);
+    splice(e, p, l, x.end - p->level[l].at, buf_bytes(&new));
+    buf_deinit(&new);
+}
+
+static unsigned entries_in(struct bytes run, unsigned most)
+{
+    unsigned n = 0;
+    for (size_t at = 0; at < run.size && n < most; n++) at = entry_read(run, at).end;
+    return n;
+}
+
+static bool is_full(const struct elements *e, const struct elements_place *p, unsigned l)
+{
+    struct bytes run = p->level[l].run;
+    if (l < e->depth)
+        return run.size > ELEMENTS_INNER && entries_in(run, 2 * BELOW_MIN) == 2 * BELOW_MIN;
+    return run.size > ELEMENTS_RUN && (l == 0 || entries_in(run, 2) == 2);
+}
+
+/* The root goes down: above it stands a new one. */
+static void grow(struct elements *e, struct elements_place *p)
+{
+    struct below b = {.count = e->count};
+    struct buf root = {0};
+    ASSERT(e->depth + 1 < ELEMENTS_DEPTH);
+    memmove(&p->level[1], &p->level[0], (e->depth + 1u) * sizeof p->level[0]);
+    e->depth++;
+    struct buf *own = run_new(e, e->root, &b.id);
+    stand_in(p, 1, b.id, own);
+
+    below_put(&root, (struct bytes){0}, b);
+    buf_deinit(&e->own);
+    e->own = root;
+    e->root = p->level[0].run = buf_bytes(&root);
+    p->level[0].own = NULL;
+    p->level[0].at = 0;
+}
+
+enum end { MIDDLE, FRONT, BACK };
+
+/* Where a run is cut: nearest to its middle; or, where entries come at one end of the map all the
+ * time, so that the other part stays full. */
+static size_t cut_at(struct bytes run, unsigned least, enum end end)
+{
+    size_t best = 0, last = run.size;
+    unsigned n = 1, all = entries_in(run, UINT32_MAX);
+    if (end == BACK) last = 2 * run.size;
+    if (end == FRONT) last = 0;
+    for (size_t at = entry_read(run, 0).end; at < run.size; at = entry_read(run, at).end, n++) {
+        if (n < least || all - n < least) continue;
+        size_t here = 2 * at > last ? 2 * at - last : last - 2 * at;
+        size_t there = 2 * best > last ? 2 * best - last : last - 2 * best;
+        if (!best || here < there) best = at;
+    }
+    ASSERT(best);
+    return best;
+}
+
+static uint64_t count_in(struct bytes run, bool inner)
+{
+    uint64_t count = 0;
+    for (size_t at = 0; at < run.size;) {
+        struct entry x = entry_read(run, at);
+        count += inner ? below_read(x.value).count : 1;
+        at = x.end;
+    }
+    return count;
+}
+
+/* The least that tells keys of `right` and above from those up to `left`. */
+static struct bytes key_between(struct bytes left, struct bytes right)
+{
+    size_t same = 0;
+    while (same < left.size && same < right.size && left.data[same] == right.data[same]) same++;
+    return bytes_of(right.data, same < right.size ? same + 1 : same);
+}
+
+/* Cuts the run at level l > 0, and what remains of it, until none is too long. */
+static void divide(struct elements *e, struct elements_place *p, unsigned l, enum end end)
+{
+    if (!is_full(e, p, l)) return;
+    bool inner = l < e->depth;
+    struct bytes run = p->level[l].run;
+    size_t cut = cut_at(run, inner ? BELOW_MIN : 1, end), parent_at = p->level[l - 1].at;
+    struct bytes right = bytes_of(run.data + cut, run.size - cut);
+    struct entry above = entry_read(p->level[l - 1].run, parent_at), first = entry_read(right, 0);
+    struct below b = below_read(above.value), b2;
+    struct buf entries = {0};
+
+    b2.count = count_in(right, inner);
+    b.count -= b2.count;
+    struct bytes between =
+        inner ? first.key : key_between(entry_read(run, entry_before(run, cut)).key, first.key);
+    struct buf *new = run_new(e, right, &b2.id);
+    below_put(&entries, above.key, b);
+    size_t second = entries.size;
+    below_put(&entries, between, b2);
+    splice(e, p, l - 1, above.end - parent_at, buf_bytes(&entries));
+    buf_deinit(&entries);
+
+    struct buf *left = run_own(e, p->level[l].id, p->level[l].run);
+    left->size = cut;
+    p->level[l - 1].at = parent_at + second; /* first what lies behind: the other's place stays */
+    stand_in(p, l, b2.id, new);
+    divide(e, p, l, end);
+    p->level[l - 1].at = parent_at;
+    stand_in(p, l, b.id, left);
+    divide(e, p, l, end);
+}
+
+static void settle(struct elements *e, struct elements_place *p, enum end end)
+{
+    for (unsigned l = e->depth; is_full(e, p, l); l--) {
+        if (l == 0) {
+            grow(e, p);
+            l = 1;
+        }
+        divide(e, p, l, end);
+    }
+}
+
+static void insert(struct elements *e, struct elements_place *p, struct bytes key,
+                   struct bytes value)
+{
+    size_t size = blob_size(key) + blob_size(value);
+    uint8_t *here = make_room(e, p, e->depth, p->level[e->depth].at, 0, size);
+    blob_write(blob_write(here, key), value);
+    for (unsigned l = 0; l < e->depth; l++) recount(e, p, l, 1);
+    enum end end = p->rank == e->count ? BACK : p->rank == 0 ? FRONT : MIDDLE;
+    e->count++;
+    settle(e, p, end);
+}
+
+static bool may_insert(struct elements *e, struct bytes key, struct bytes value, uint64_t ns)
+{
+    return view_work(e->rows->view, ns) &&
+           elements_allocates(e->rows, blob_size(key) + blob_size(value));
+}
+
+bool elements_insert(struct elements *e, struct elements_place *p, struct bytes key,
+                     struct bytes value)
+{
+    if (!may_insert(e, key, value, CHANGE_NS)) return false;
+    insert(e, p, key, value);
+    return true;
+}
+
+bool elements_append(struct elements *e, struct elements_place *p, struct bytes key,
+                     struct bytes value)
+{
+    uint64_t last = e->rows->last;
+    if (!may_insert(e, key, value, APPEND_NS)) return false;
+    insert(e, p, key, value);
+    ASSERT(p->rank + 1 == e->count);
+    if (e->rows->last != last) { /* a run was cut */
+        (void)elements_at(e, e->count, p);
+        return true;
+    }
+    p->level[e->depth].at = p->level[e->depth].run.size;
+    p->rank = e->count;
+    return true;
+}
+
+/* ---- shrinking ---- */
+
+/* Takes the entry at level l's place out of its run. */
+static void take_out(struct elements *e, struct elements_place *p, unsigned l)
+{
+    splice(e, p, l, entry_read(p->level[l].run, p->level[l].at).end - p->level[l].at,
+           (struct bytes){0});
+}
+
+/* Makes one run of that at level l and a neighbour of it, if both are short; *joined tells. p's
+ * place is then that of the one. False: the view missed. */
+static bool join(struct elements *e, struct elements_place *p, unsigned l, bool *joined)
+{
+    struct bytes above = p->level[l - 1].run, run;
+    size_t at = p->level[l - 1].at, end = entry_read(above, at).end;
+    size_t most = l < e->depth ? ELEMENTS_INNER : ELEMENTS_RUN;
+
+    *joined = false;
+    if (end == above.size) { /* the last one: with the one before */
+        if (at == 0) return true;
+        end = at;
+        at = entry_before(above, at);
+    }
+    struct entry left = entry_read(above, at), right = entry_read(above, end);
+    struct below a = below_read(left.value), b = below_read(right.value);
+    struct bytes whole[2];
+    struct buf *own;
+    if (!run_load(e, a.id, &whole[0], &own) || !run_load(e, b.id, &whole[1], &own)) return false;
+    if (whole[0].size + whole[1].size > most - most / 4) return true;
+
+    struct buf one = buf_copy(whole[0]), entry = {0};
+    run = whole[1];
+    if (l < e->depth) { /* the first key of a run was never asked for, and may be wrong */
+        struct entry first = entry_read(run, 0);
+        below_put(&one, MUTANT(MUTANT_RUN_KEY) ? first.key : right.key, below_read(first.value));
+        run = bytes_of(run.data + first.end, run.size - first.end);
+    }
+    buf_append_bytes(&one, run);
+    own = run_own(e, a.id, whole[0]);
+    buf_deinit(own);
+    *own = one;
+    run_drop(e, b.id);
+    if (MUTANT(MUTANT_RUN_UNCOUNTED)) b.count = 0;
+    below_put(&entry, left.key, (struct below){a.id, a.count + b.count});
+    p->level[l - 1].at = at;
+    splice(e, p, l - 1, right.end - at, buf_bytes(&entry));
+    buf_deinit(&entry);
+    stand_in(p, l, a.id, own);
+    *joined = true;
+    return true;
+}
+
+/* While the root has one run below that fits in its place, that takes it. */
+static bool lower(struct elements *e)
+{
+    while (e->depth && e->root.size) {
+        struct entry only = entry_read(e->root, 0);
+        struct bytes run;
+        struct buf *own;
+        if (only.end < e->root.size) return true;
+        uint64_t id = below_read(only.value).id;
+        if (!run_load(e, id, &run, &own)) return false;
+        if (run.size > (e->depth > 1 ? ELEMENTS_INNER : ELEMENTS_RUN)) return true;
+        struct buf root = buf_copy(run);
+        run_drop(e, id);
+        buf_deinit(&e->own);
+        e->own = root;
+        e->root = buf_bytes(&root);
+        e->depth--;
+    }
+    if (!e->root.size) e->depth = 0;
+    return true;
+}
+
+bool elements_replace(struct elements *e, struct elements_place *p, struct bytes value)
+{
+    if (!view_work(e->rows->view, CHANGE_NS)) return false;
+    size_t at = p->level[e->depth].at;
+    struct entry x = entry_read(p->level[e->depth].run, at);
+    at += blob_size(x.key);
+    blob_write(make_room(e, p, e->depth, at, x.end - at, blob_size(value)), value);
+    settle(e, p, MIDDLE);
+    return lower(e); /* it may be one run now */
+}
+
+/* After entries went from the last level's run. A short run at either end of the map is left alone:
+ * a queue eats it up. */
+static bool shrink(struct elements *e, struct elements_place *p)
+{
+    bool at_end = p->rank == 0 || p->rank == e->count, joined = true;
+    for (unsigned l = e->depth; l > 0 && joined; l--) {
+        size_t size = p->level[l].run.size, most = l < e->depth ? ELEMENTS_INNER : ELEMENTS_RUN;
+        if (size == 0) {
+            run_drop(e, p->level[l].id);
+            take_out(e, p, l - 1);
+        } else if (size >= most / 4 || at_end) {
+            break;
+        } else if (!join(e, p, l, &joined)) {
+            return false;
+        }
+    }
+    return lower(e);
+}
+
+/* Empties the run that begins at rank `from`, if it has no more than `count` entries; it need not
+ * be read. Returns how many those were. */
+static uint64_t empty_whole(struct elements *e, struct elements_place *p, uint64_t from,
+                            uint64_t count)
+{
+    if (count < 2 || e->depth == 0) return 0;
+    begin(e, p);
+    for (unsigned l = 0; l < e->depth; l++) {
+        choose(p, l, NULL, from);
+        if (l + 1 < e->depth && !enter(e, p, l)) return 0;
+    }
+    unsigned l = e->depth - 1u;
+    struct below b = below_read(entry_read(p->level[l].run, p->level[l].at).value);
+    if (p->rank != from || b.count > count) return 0;
+    p->level[e->depth].id = b.id;
+    p->level[e->depth].run = (struct bytes){0};
+    p->level[e->depth].own = NULL;
+    return b.count;
+}
+
+/* Takes up to `count` entries out of the run that has the one of rank `from`. */
+static uint64_t empty_part(struct elements *e, struct elements_place *p, uint64_t from,
+                           uint64_t count)
+{
+    uint64_t n = 0;
+    if (!elements_at(e, from, p)) return 0;
+    struct bytes run = p->level[e->depth].run;
+    size_t at = p->level[e->depth].at;
+    for (; n < count && at < run.size; n++) at = entry_read(run, at).end;
+    splice(e, p, e->depth, at - p->level[e->depth].at, (struct bytes){0});
+    return n;
+}
+
+bool elements_remove(struct elements *e, uint64_t from, uint64_t count)
+{
+    struct elements_place p;
+    ASSERT(from + count <= e->count);
+    while (count) {
+        if (!view_work(e->rows->view, CHANGE_NS)) return false;
+        uint64_t n = empty_whole(e, &p, from, count);
+        if (!n) n = empty_part(e, &p, from, count);
+        if (!n) return false;
+        e->count -= n;
+        count -= n;
+        unsigned above = e->depth; /* an empty run's entry goes altogether */
+        if (above && !p.level[e->depth].run.size) above--;
+        for (unsigned l = 0; l < above; l++) recount(e, &p, l, -(int64_t)n);
+        if (!shrink(e, &p)) return false;
+    }
+    return true;
+}
+
+/* ---- looking over ---- */
+
+struct bounds {
+    struct bytes from, to;
+    bool ends; /* `to` counts */
+};
+
+static bool key_is_sound(struct bytes key, struct bytes last, bool first, const struct bounds *in)
+{
+    if (key.size == 0 && last.size == 0) return true; /* a sequence's */
+    return (first || bytes_compare(last, key) < 0) && bytes_compare(key, in->from) >= 0 &&
+           (!in->ends || bytes_compare(key, in->to) < 0);
+}
+
+/* One run and all below it; false: missed, or a rule is broken. */
+static bool run_is_sound(struct elements *e, struct bytes run, unsigned l, const struct bounds *in,
+                         uint64_t count, uint64_t *runs)
+{
+    struct bytes last = {0};
+    uint64_t counted = 0;
+    size_t most = l < e->depth ? ELEMENTS_INNER + 64 : ELEMENTS_RUN; /* 64: counts that grew */
+    if (run.size > most && entries_in(run, 2 * BELOW_MIN) >= (l < e->depth ? 2 * BELOW_MIN : 2))
+        return false;
+    for (size_t at = 0; at < run.size;) {
+        struct entry x = entry_read(run, at);
+        bool first = at == 0;
+        at = x.end;
+        if (l < e->depth && first) x.key = in->from; /* never asked for: it may be wrong */
+        if (!key_is_sound(x.key, last, first, in)) return false;
+        last = x.key;
+        if (l == e->depth) {
+            counted++;
+            continue;
+        }
+        struct below b = below_read(x.value);
+        struct bounds inner = {x.key, in->to, in->ends};
+        struct bytes under;
+        struct buf *own;
+        if (at < run.size) inner.to = entry_read(run, at).key, inner.ends = true;
+        if (!run_load(e, b.id, &under, &own) || !under.size) return false;
+        if (!run_is_sound(e, under, l + 1, &inner, b.count, runs)) return false;
+        ++*runs;
+        counted += b.count;
+    }
+    return counted == count;
+}
+
+bool elements_sound(struct elements *e, uint64_t *runs)
+{
+    struct bounds all = {0};
+    *runs = 0;
+    return run_is_sound(e, e->root, 0, &all, e->count, runs);
+}

@@ -1,0 +1,762 @@
+#include "redis/encoding/stream_rows.h"
+#include "base/assert.h"
+#include "base/mutant.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+/* ---- ids ---- */
+
+bool stream_id_up(struct stream_id *id)
+{
+    if (id->ms == UINT64_MAX && id->seq == UINT64_MAX) return false;
+    if (++id->seq == 0) id->ms++;
+    return true;
+}
+
+bool stream_id_down(struct stream_id *id)
+{
+    if (stream_id_is_zero(*id)) return false;
+    if (id->seq-- == 0) id->ms--;
+    return true;
+}
+
+/* Decimal; zeros and a plus in front are allowed, as in Redis. */
+static bool parse_number(struct bytes text, uint64_t *number)
+{
+    uint64_t n = 0;
+    size_t i = text.size > 1 && text.data[0] == '+';
+    if (text.size == 0) return false;
+    for (; i < text.size; i++) {
+        uint8_t digit = (uint8_t)(text.data[i] - '0');
+        if (digit > 9 || __builtin_mul_overflow(n, 10u, &n) || __builtin_add_overflow(n, digit, &n))
+            return false;
+    }
+    *number = n;
+    return true;
+}
+
+static bool parse_id(struct bytes text, struct stream_id *id, bool *any, struct reply *out)
+{
+    const uint8_t *dash = text.size ? memchr(text.data, '-', text.size) : NULL;
+    struct bytes ms = text, seq = {0};
+    if (dash) {
+        ms.size = (size_t)(dash - text.data);
+        seq = bytes_of(dash + 1, text.size - ms.size - 1);
+    }
+    if (any) *any = dash && bytes_equal(seq, BYTES("*"));
+    if (text.size < 128 && parse_number(ms, &id->ms) &&
+        (!dash || (any && *any) || parse_number(seq, &id->seq)))
+        return true;
+    if (out) reply_error(out, "ERR Invalid stream ID specified as stream command argument");
+    return false;
+}
+
+bool stream_id_parse(struct bytes text, uint64_t seq, struct stream_id *id, struct reply *out)
+{
+    id->seq = seq;
+    return parse_id(text, id, NULL, out);
+}
+
+bool stream_id_parse_any(struct bytes text, struct stream_id *id, bool *any, struct reply *out)
+{
+    id->seq = 0;
+    return parse_id(text, id, any, out);
+}
+
+/* False: answered. *open: there was a bracket before the id. */
+static bool parse_end(struct bytes text, uint64_t seq, struct stream_id *id, bool *open,
+                      struct reply *out)
+{
+    *open = text.size > 1 && text.data[0] == '(';
+    if (*open) text = bytes_of(text.data + 1, text.size - 1);
+    if (!*open && bytes_equal(text, BYTES("-"))) return *id = (struct stream_id){0}, true;
+    if (!*open && bytes_equal(text, BYTES("+"))) return *id = STREAM_ID_MAX, true;
+    return stream_id_parse(text, seq, id, out);
+}
+
+bool stream_id_parse_start(struct bytes text, struct stream_id *id, struct reply *out)
+{
+    bool open;
+    if (!parse_end(text, 0, id, &open, out)) return false;
+    if (!open || stream_id_up(id)) return true;
+    reply_error(out, "ERR invalid start ID for the interval");
+    return false;
+}
+
+bool stream_id_parse_end(struct bytes text, struct stream_id *id, struct reply *out)
+{
+    bool open;
+    if (!parse_end(text, UINT64_MAX, id, &open, out)) return false;
+    if (!open || stream_id_down(id)) return true;
+    reply_error(out, "ERR invalid end ID for the interval");
+    return false;
+}
+
+void stream_reply_id(struct stream_id id, struct reply *out)
+{
+    char text[2 * REPLY_I64_MAX + 2];
+    int size = snprintf(text, sizeof text, "%" PRIu64 "-%" PRIu64, id.ms, id.seq);
+    reply_bulk(out, bytes_of(text, (size_t)size));
+}
+
+/* ---- the stream ---- */
+
+static void put_id(struct buf *out, struct stream_id id)
+{
+    buf_varint(out, id.ms);
+    buf_varint(out, id.seq);
+}
+
+static struct stream_id get_id(struct reader *r)
+{
+    struct stream_id id = {.ms = reader_varint(r)};
+    id.seq = reader_varint(r);
+    return id;
+}
+
+bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out)
+{
+    struct elements_place p;
+    *s = (struct stream){.once_s = 100, .once_most = 100};
+    if (!collection_get(v, key, OBJECT_STREAM, &s->c, out)) return false;
+    s->there = s->c.map[1].count && elements_at(&s->c.map[1], 0, &p);
+    if (!s->there) return true;
+    struct reader r = reader_of(p.value);
+    s->last = get_id(&r);
+    s->erased = get_id(&r);
+    s->added = reader_varint(&r);
+    s->numbers = reader_varint(&r);
+    s->once_s = reader_varint(&r);
+    s->once_most = reader_varint(&r);
+    ASSERT(!r.bad);
+    return true;
+}
+
+static void put_self(struct stream *s)
+{
+    struct elements *e = &s->c.map[1];
+    struct elements_place p;
+    buf_clear(&s->value);
+    put_id(&s->value, s->last);
+    put_id(&s->value, s->erased);
+    buf_varint(&s->value, s->added);
+    buf_varint(&s->value, s->numbers);
+    buf_varint(&s->value, s->once_s);
+    buf_varint(&s->value, s->once_most);
+    if (!elements_at(e, 0, &p))
+        (void)elements_insert(e, &p, (struct bytes){0}, buf_bytes(&s->value));
+    else if (!bytes_equal(p.value, buf_bytes(&s->value)))
+        (void)elements_replace(e, &p, buf_bytes(&s->value));
+}
+
+void stream_end(struct stream *s)
+{
+    if (s->there) put_self(s);
+    collection_end(&s->c);
+    buf_deinit(&s->key);
+    buf_deinit(&s->value);
+}
+
+/* ---- entries ---- */
+
+struct id_key {
+    uint8_t data[16];
+};
+
+static struct bytes id_key(struct stream_id id, struct id_key *room)
+{
+    for (int i = 0; i < 8; i++) {
+        room->data[i] = (uint8_t)(id.ms >> (56 - 8 * i));
+        room->data[8 + i] = (uint8_t)(id.seq >> (56 - 8 * i));
+    }
+    return bytes_of(room->data, sizeof room->data);
+}
+
+struct stream_id stream_entry_id(const struct elements_place *p)
+{
+    struct stream_id id = {0};
+    ASSERT(p->key.size == sizeof(struct id_key));
+    for (int i = 0; i < 8; i++) {
+        id.ms = id.ms << 8 | p->key.data[i];
+        id.seq = id.seq << 8 | p->key.data[8 + i];
+    }
+    return id;
+}
+
+/* How many entries come before this id. */
+static uint64_t rank_of(struct stream *s, struct stream_id id)
+{
+    struct id_key room;
+    struct elements_place p;
+    (void)elements_from(&s->c.map[0], id_key(id, &room), &p);
+    return p.rank;
+}
+
+struct stream_span stream_between(struct stream *s, struct stream_id from, struct stream_id to)
+{
+    if (stream_id_compare(from, to) > 0) return (struct stream_span){0};
+    struct stream_span span = {.rank = rank_of(s, from)};
+    uint64_t end = stream_id_up(&to) ? rank_of(s, to) : stream_length(s);
+    if (!s->c.rows.view->missed) span.count = end - span.rank;
+    return span;
+}
+
+bool stream_entry_at(struct stream *s, uint64_t rank, struct elements_place *p)
+{
+    return elements_at(&s->c.map[0], rank, p);
+}
+
+bool stream_find(struct stream *s, struct stream_id id, struct elements_place *p)
+{
+    struct id_key room;
+    return elements_find(&s->c.map[0], id_key(id, &room), p);
+}
+
+void stream_append(struct stream *s, struct stream_id id, struct bytes fields)
+{
+    struct id_key room;
+    struct elements_place p;
+    ASSERT(stream_id_compare(id, s->last) > 0);
+    (void)stream_entry_at(s, stream_length(s), &p);
+    (void)elements_insert(&s->c.map[0], &p, id_key(id, &room), fields);
+    s->last = id;
+    s->added++;
+    s->there = true;
+}
+
+void stream_remove(struct stream *s, uint64_t rank, uint64_t count)
+{
+    if (count && !s->c.rows.view->missed) (void)elements_remove(&s->c.map[0], rank, count);
+}
+
+void stream_reply_entry(const struct elements_place *p, struct reply *out)
+{
+    uint64_t count = 0;
+    struct reader r = reader_of(p->value);
+    for (; reader_left(&r); count++) (void)reader_blob(&r);
+    reply_array(out, 2);
+    stream_reply_id(stream_entry_id(p), out);
+    reply_array(out, count);
+    for (r = reader_of(p->value); count; count--) reply_bulk(out, reader_blob(&r));
+}
+
+void stream_reply_span(struct stream *s, struct stream_span span, bool back, struct reply *out)
+{
+    struct elements *e = &s->c.map[0];
+    struct elements_place p;
+    reply_array(out, span.count);
+    bool more = span.count && elements_at(e, back ? span.rank + span.count - 1 : span.rank, &p);
+    for (uint64_t n = span.count; more;
+         more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
+        stream_reply_entry(&p, out);
+        if (--n == 0) break;
+    }
+}
+
+/* ---- the map of groups ---- */
+
+enum kind { CONSUMER = 'c', GROUP = 'g', TOKEN = 'i', NUMBER = 'n', ONCE = 'o', PENDING = 'p' };
+
+/* So that they are in order. */
+static void put_number(struct buf *out, uint64_t n)
+{
+    uint8_t size = 0;
+    while (size < 8 && n >> 8 * size) size++;
+    buf_u8(out, size);
+    while (size) buf_u8(out, (uint8_t)(n >> 8 * --size));
+}
+
+static uint64_t get_number(struct reader *r)
+{
+    uint64_t n = 0;
+    for (uint8_t size = reader_u8(r); size; size--) n = n << 8 | reader_u8(r);
+    return n;
+}
+
+/* Begins a key, in s->key; a number of 0 is left out. */
+static struct buf *key_of(struct stream *s, enum kind kind, uint64_t number)
+{
+    buf_clear(&s->key);
+    buf_u8(&s->key, (uint8_t)kind);
+    if (number) put_number(&s->key, number);
+    return &s->key;
+}
+
+static void key_pending(struct stream *s, uint64_t of, struct stream_id id)
+{
+    struct buf *key = key_of(s, PENDING, of);
+    put_number(key, id.ms);
+    put_number(key, id.seq);
+}
+
+static bool find(struct stream *s, struct elements_place *p)
+{
+    return elements_find(&s->c.map[2], buf_bytes(&s->key), p);
+}
+
+/* Puts s->value under s->key. */
+static void put(struct stream *s)
+{
+    struct elements_place p;
+    struct bytes value = buf_bytes(&s->value);
+    if (!find(s, &p))
+        (void)elements_insert(&s->c.map[2], &p, buf_bytes(&s->key), value);
+    else if (!bytes_equal(p.value, value))
+        (void)elements_replace(&s->c.map[2], &p, value);
+}
+
+static void drop(struct stream *s)
+{
+    struct elements_place p;
+    if (find(s, &p)) (void)elements_remove(&s->c.map[2], p.rank, 1);
+}
+
+static uint64_t rank_of_key(struct stream *s)
+{
+    struct elements_place p;
+    (void)elements_from(&s->c.map[2], buf_bytes(&s->key), &p);
+    return p.rank;
+}
+
+/* What begins with s->key, which is void then. */
+static struct stream_span below(struct stream *s)
+{
+    struct stream_span span = {.rank = rank_of_key(s)};
+    uint8_t *last = s->key.data + s->key.size - 1;
+    while (++*last == 0) last--; /* the first one is a letter */
+    uint64_t end = rank_of_key(s);
+    if (!s->c.rows.view->missed) span.count = end - span.rank;
+    return span;
+}
+
+static void drop_below(struct stream *s)
+{
+    struct stream_span span = below(s);
+    if (span.count) (void)elements_remove(&s->c.map[2], span.rank, span.count);
+}
+
+/* The key at this rank, behind its letter. */
+static bool read_at(struct stream *s, uint64_t rank, struct reader *key, struct bytes *value)
+{
+    struct elements_place p;
+    if (!elements_at(&s->c.map[2], rank, &p)) return false;
+    *key = reader_of(p.key);
+    (void)reader_u8(key);
+    *value = p.value;
+    return true;
+}
+
+/* ---- groups ---- */
+
+static void read_group(struct bytes value, struct stream_group *g)
+{
+    struct reader r = reader_of(value);
+    g->number = reader_varint(&r);
+    g->last = get_id(&r);
+    g->read = (int64_t)(reader_varint(&r) - 1);
+    ASSERT(!r.bad && g->number);
+}
+
+struct stream_span stream_groups(struct stream *s)
+{
+    (void)key_of(s, GROUP, 0);
+    return below(s);
+}
+
+bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g)
+{
+    struct reader key;
+    struct bytes value;
+    if (!read_at(s, rank, &key, &value)) return false;
+    g->name = bytes_of(key.at, reader_left(&key));
+    read_group(value, g);
+    return true;
+}
+
+bool stream_group_find(struct stream *s, struct bytes name, struct stream_group *g)
+{
+    struct elements_place p;
+    *g = (struct stream_group){.name = name};
+    buf_append_bytes(key_of(s, GROUP, 0), name);
+    if (!find(s, &p)) return false;
+    read_group(p.value, g);
+    return true;
+}
+
+void stream_group_put(struct stream *s, struct stream_group *g)
+{
+    if (!g->number) g->number = ++s->numbers;
+    buf_append_bytes(key_of(s, GROUP, 0), g->name);
+    buf_clear(&s->value);
+    buf_varint(&s->value, g->number);
+    put_id(&s->value, g->last);
+    buf_varint(&s->value, (uint64_t)g->read + 1);
+    put(s);
+}
+
+void stream_group_drop(struct stream *s, const struct stream_group *g)
+{
+    struct stream_consumer c;
+    struct stream_span all = stream_consumers(s, g);
+    for (uint64_t i = 0; i < all.count && stream_consumer_at(s, all.rank + i, &c); i++) {
+        (void)key_of(s, PENDING, c.number); /* behind the consumers: their ranks stay */
+        drop_below(s);
+        (void)key_of(s, NUMBER, c.number);
+        drop(s);
+    }
+    (void)key_of(s, PENDING, g->number);
+    drop_below(s);
+    buf_append_bytes(key_of(s, GROUP, 0), g->name);
+    drop(s);
+    (void)key_of(s, CONSUMER, g->number);
+    drop_below(s);
+}
+
+/* Was one deleted by its name that came after the first one of now, and is not before this id? */
+static bool has_gap(struct stream *s, struct stream_id from)
+{
+    struct elements_place p;
+    return stream_length(s) && stream_id_compare(s->erased, from) >= 0 &&
+           stream_entry_at(s, 0, &p) && stream_id_compare(s->erased, stream_entry_id(&p)) >= 0;
+}
+
+/* How many entries there ever were up to this id, where that can be told; else -1. */
+static int64_t count_up_to(struct stream *s, struct stream_id id)
+{
+    struct elements_place p;
+    uint64_t length = stream_length(s), gone = s->added - length;
+    int last = stream_id_compare(id, s->last);
+    if (!s->added) return 0;
+    if (last == 0 || (!length && last < 0)) return (int64_t)s->added;
+    if (last > 0 || !stream_entry_at(s, 0, &p) || has_gap(s, (struct stream_id){0})) return -1;
+    int order = stream_id_compare(id, stream_entry_id(&p));
+    return order < 0 ? (int64_t)gone : order == 0 ? (int64_t)gone + 1 : -1;
+}
+
+void stream_group_reads(struct stream *s, struct stream_group *g, struct stream_id id)
+{
+    if (g->read >= 0 && !has_gap(s, id))
+        g->read++;
+    else if (s->added)
+        g->read = count_up_to(s, id);
+    g->last = id;
+}
+
+bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *lag)
+{
+    int64_t read = s->added ? g->read : 0;
+    if (read < 0 || has_gap(s, g->last)) read = count_up_to(s, g->last);
+    *lag = (int64_t)s->added - read;
+    return read >= 0;
+}
+
+/* ---- consumers ---- */
+
+struct stream_span stream_consumers(struct stream *s, const struct stream_group *g)
+{
+    (void)key_of(s, CONSUMER, g->number);
+    return below(s);
+}
+
+bool stream_consumer_numbered(struct stream *s, uint64_t number, struct stream_consumer *c)
+{
+    struct elements_place p;
+    (void)key_of(s, NUMBER, number);
+    if (!find(s, &p)) return false;
+    struct reader r = reader_of(p.value);
+    c->number = number;
+    c->seen_ms = (int64_t)reader_varint(&r);
+    c->active_ms = (int64_t)reader_varint(&r);
+    c->name = bytes_of(r.at, reader_left(&r));
+    ASSERT(!r.bad);
+    return true;
+}
+
+static uint64_t read_number(struct bytes value)
+{
+    struct reader r = reader_of(value);
+    return reader_varint(&r);
+}
+
+bool stream_consumer_at(struct stream *s, uint64_t rank, struct stream_consumer *c)
+{
+    struct reader key;
+    struct bytes value;
+    return read_at(s, rank, &key, &value) && stream_consumer_numbered(s, read_number(value), c);
+}
+
+bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct bytes name,
+                          struct stream_consumer *c)
+{
+    struct elements_place p;
+    *c = (struct stream_consumer){.name = name};
+    buf_append_bytes(key_of(s, CONSUMER, g->number), name);
+    if (!find(s, &p) || !stream_consumer_numbered(s, read_number(p.value), c)) return false;
+    c->name = name; /* which lives longer than what the map says */
+    return true;
+}
+
+void stream_consumer_put(struct stream *s, const struct stream_group *g, struct stream_consumer *c)
+{
+    if (!c->number) {
+        events_note(s->c.rows.view, EVENT_CONSUMER, s->c.o.key);
+        c->number = ++s->numbers;
+        buf_append_bytes(key_of(s, CONSUMER, g->number), c->name);
+        buf_clear(&s->value);
+        buf_varint(&s->value, c->number);
+        put(s);
+    }
+    (void)key_of(s, NUMBER, c->number);
+    buf_clear(&s->value);
+    buf_varint(&s->value, (uint64_t)c->seen_ms);
+    buf_varint(&s->value, (uint64_t)c->active_ms);
+    buf_append_bytes(&s->value, c->name);
+    put(s);
+}
+
+/* The ids that a consumer has pending, as its keys have them, as blobs. */
+static struct buf ids_of(struct stream *s, const struct stream_consumer *c)
+{
+    struct elements_place p;
+    struct buf ids = {0};
+    size_t head = key_of(s, PENDING, c->number)->size;
+    struct stream_span all = below(s);
+    bool more = all.count && elements_at(&s->c.map[2], all.rank, &p);
+    for (; more; more = --all.count && elements_next(&s->c.map[2], &p))
+        buf_blob(&ids, bytes_of(p.key.data + head, p.key.size - head));
+    return ids;
+}
+
+/* Takes these ids out of what the group has pending; those that lie side by side at once. */
+static void drop_ids(struct stream *s, const struct stream_group *g, struct bytes ids)
+{
+    struct elements *e = &s->c.map[2];
+    struct elements_place p;
+    struct reader r = reader_of(ids);
+    struct bytes id = reader_blob(&r);
+    while (id.size) {
+        buf_append_bytes(key_of(s, PENDING, g->number), id);
+        if (!find(s, &p)) return; /* missed */
+        uint64_t rank = p.rank, count = 0;
+        bool more = true;
+        while (id.size && more && bytes_equal(p.key, buf_bytes(&s->key))) {
+            count++;
+            id = reader_left(&r) ? reader_blob(&r) : (struct bytes){0};
+            buf_append_bytes(key_of(s, PENDING, g->number), id);
+            more = elements_next(e, &p);
+        }
+        if (s->c.rows.view->missed || !elements_remove(e, rank, count)) return;
+    }
+}
+
+void stream_consumer_drop(struct stream *s, const struct stream_group *g,
+                          const struct stream_consumer *c)
+{
+    struct buf ids = ids_of(s, c);
+    buf_append_bytes(key_of(s, CONSUMER, g->number), c->name);
+    drop(s);
+    (void)key_of(s, PENDING, c->number);
+    drop_below(s);
+    drop_ids(s, g, buf_bytes(&ids));
+    (void)key_of(s, NUMBER, c->number);
+    drop(s);
+    buf_deinit(&ids);
+}
+
+/* ---- pending entries ---- */
+
+struct stream_span stream_pending(struct stream *s, uint64_t of, struct stream_id from,
+                                  struct stream_id to)
+{
+    struct stream_span span = {0};
+    if (stream_id_compare(from, to) > 0) return span;
+    key_pending(s, of, to);
+    struct stream_span last = below(s);
+    key_pending(s, of, from);
+    span.rank = rank_of_key(s);
+    if (!s->c.rows.view->missed) span.count = last.rank + last.count - span.rank;
+    return span;
+}
+
+static void read_pending(struct bytes value, struct stream_pending *p)
+{
+    struct reader r = reader_of(value);
+    p->consumer = reader_varint(&r);
+    p->since_ms = (int64_t)reader_varint(&r);
+    p->times = reader_varint(&r);
+    ASSERT(!r.bad);
+}
+
+bool stream_pending_walk(struct stream *s, uint64_t rank, struct elements_place *at,
+                         struct stream_pending *p)
+{
+    struct elements *e = &s->c.map[2];
+    bool next = at->key.size && at->rank + 1 == rank;
+    *p = (struct stream_pending){0};
+    if (!(next ? elements_next(e, at) : elements_at(e, rank, at))) return false;
+    struct reader key = reader_of(at->key);
+    (void)reader_u8(&key);
+    p->consumer = get_number(&key);
+    p->id.ms = get_number(&key);
+    p->id.seq = get_number(&key);
+    if (at->value.size) read_pending(at->value, p);
+    return true;
+}
+
+bool stream_pending_at(struct stream *s, uint64_t rank, struct stream_pending *p)
+{
+    struct elements_place at = {0};
+    return stream_pending_walk(s, rank, &at, p);
+}
+
+bool stream_pending_find(struct stream *s, const struct stream_group *g, struct stream_id id,
+                         struct stream_pending *p)
+{
+    struct elements_place place;
+    *p = (struct stream_pending){.id = id};
+    key_pending(s, g->number, id);
+    if (!find(s, &place)) return false;
+    read_pending(place.value, p);
+    return true;
+}
+
+void stream_pending_put(struct stream *s, const struct stream_group *g,
+                        const struct stream_pending *p)
+{
+    struct stream_pending was;
+    if (!stream_pending_find(s, g, p->id, &was) || was.consumer != p->consumer) {
+        if (was.consumer) {
+            key_pending(s, was.consumer, p->id);
+            drop(s);
+        }
+        key_pending(s, p->consumer, p->id);
+        buf_clear(&s->value);
+        put(s);
+    }
+    key_pending(s, g->number, p->id);
+    buf_clear(&s->value);
+    buf_varint(&s->value, p->consumer);
+    buf_varint(&s->value, (uint64_t)p->since_ms);
+    buf_varint(&s->value, p->times);
+    put(s);
+}
+
+void stream_pending_drop(struct stream *s, const struct stream_group *g,
+                         const struct stream_pending *p)
+{
+    key_pending(s, g->number, p->id);
+    drop(s);
+    if (MUTANT(MUTANT_STREAM_ACKED)) return;
+    key_pending(s, p->consumer, p->id);
+    drop(s);
+}
+
+/* ---- entries that are added once ---- */
+
+static struct buf *key_producer(struct stream *s, enum kind kind, struct bytes producer)
+{
+    buf_blob(key_of(s, kind, 0), producer);
+    return &s->key;
+}
+
+static bool is_old(const struct stream *s, int64_t since_ms)
+{
+    return s->c.rows.view->now_ms - since_ms >= (int64_t)s->once_s * 1000;
+}
+
+bool stream_once_find(struct stream *s, const struct stream_token *t, struct stream_id *id)
+{
+    struct elements_place p;
+    buf_append_bytes(key_producer(s, TOKEN, t->producer), t->token);
+    if (!find(s, &p)) return false;
+    struct reader r = reader_of(p.value);
+    *id = get_id(&r);
+    return !is_old(s, (int64_t)reader_varint(&r));
+}
+
+/* Forgets the producer's first token, if it is too old, or there are `most`. */
+static bool forget_token(struct stream *s, struct bytes producer, uint64_t most)
+{
+    struct reader key;
+    struct bytes value;
+    (void)key_producer(s, ONCE, producer);
+    struct stream_span all = below(s);
+    if (!all.count || !read_at(s, all.rank, &key, &value)) return false;
+    struct reader r = reader_of(value);
+    if (!is_old(s, (int64_t)reader_varint(&r)) && all.count < most) return false;
+    buf_append(key_producer(s, TOKEN, producer), r.at, reader_left(&r));
+    if (elements_remove(&s->c.map[2], all.rank, 1)) drop(s);
+    return !s->c.rows.view->missed;
+}
+
+void stream_once_put(struct stream *s, const struct stream_token *t)
+{
+    uint64_t now_ms = (uint64_t)s->c.rows.view->now_ms;
+    while (forget_token(s, t->producer, s->once_most)) {
+    }
+    buf_append_bytes(key_producer(s, TOKEN, t->producer), t->token);
+    buf_clear(&s->value);
+    put_id(&s->value, s->last);
+    buf_varint(&s->value, now_ms);
+    put(s);
+    (void)key_producer(s, ONCE, t->producer);
+    put_number(&s->key, s->last.ms);
+    put_number(&s->key, s->last.seq);
+    buf_clear(&s->value);
+    buf_varint(&s->value, now_ms);
+    buf_append_bytes(&s->value, t->token);
+    put(s);
+}
+
+void stream_once_clear(struct stream *s)
+{
+    (void)key_of(s, TOKEN, 0);
+    drop_below(s);
+    (void)key_of(s, ONCE, 0);
+    drop_below(s);
+}
+
+/* ---- deleting ---- */
+
+bool stream_policy_parse(struct bytes word, enum stream_policy *policy)
+{
+    static const char *const name[] = {"keepref", "delref", "acked"};
+    for (unsigned i = 0; i < sizeof name / sizeof *name; i++) {
+        if (!bytes_equal_nocase(word, name[i])) continue;
+        *policy = (enum stream_policy)i;
+        return true;
+    }
+    return false;
+}
+
+/* Is there a group that has not got this entry, or has it pending? */
+static bool is_needed(struct stream *s, struct stream_id id)
+{
+    struct stream_group g;
+    struct stream_pending p;
+    struct stream_span all = stream_groups(s);
+    for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++)
+        if (stream_id_compare(id, g.last) > 0 || stream_pending_find(s, &g, id, &p)) return true;
+    return false;
+}
+
+static void forget(struct stream *s, struct stream_id id)
+{
+    struct stream_group g;
+    struct stream_pending p;
+    struct stream_span all = stream_groups(s); /* before what is pending: their ranks stay */
+    for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++)
+        if (stream_pending_find(s, &g, id, &p)) stream_pending_drop(s, &g, &p);
+}
+
+int stream_erase(struct stream *s, struct stream_id id, enum stream_policy policy)
+{
+    struct elements_place p;
+    if (policy == STREAM_DELREF) forget(s, id);
+    if (!stream_find(s, id, &p)) return -1;
+    if (policy == STREAM_ACKED && is_needed(s, id)) return 2;
+    stream_remove(s, p.rank, 1);
+    if (stream_id_compare(id, s->erased) > 0) s->erased = id;
+    return 1;
+}

@@ -1,0 +1,355 @@
+#include "redis/encoding/zset.h"
+#include "base/assert.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <math.h>
+#include <stdlib.h>
+
+#define SIGN ((uint64_t)1 << 63)
+
+/* ---- scores ---- */
+
+bool zset_score_parse(struct bytes text, double *score)
+{
+    char copy[512], *end;
+    if (text.size == 0 || text.size >= sizeof copy || isspace(text.data[0])) return false;
+    memcpy(copy, text.data, text.size);
+    copy[text.size] = 0;
+    errno = 0;
+    double v = strtod(copy, &end);
+    if (end != copy + text.size || isnan(v)) return false;
+    if (errno == ERANGE && (isinf(v) || v == 0)) return false; /* "inf" is a number, 1e400 not */
+    *score = v;
+    return true;
+}
+
+uint64_t zset_order(double score)
+{
+    uint64_t bits = 0;
+    ASSERT(!isnan(score));
+    if (score != 0) memcpy(&bits, &score, sizeof bits);
+    return bits & SIGN ? ~bits : bits | SIGN;
+}
+
+static double score_get(const uint8_t *written)
+{
+    double score;
+    uint64_t order = be64_get(written), bits = order & SIGN ? order ^ SIGN : ~order;
+    memcpy(&score, &bits, sizeof score);
+    return score;
+}
+
+struct zset_entry zset_at(const struct elements_place *p)
+{
+    return (struct zset_entry){score_get(p->key.data), collection_member(p->key)};
+}
+
+struct zset_entry zset_at_hash(const struct elements_place *p)
+{
+    return (struct zset_entry){score_get(p->value.data), collection_member(p->key)};
+}
+
+int zset_compare(const void *a, const void *b)
+{
+    const struct zset_entry *x = a, *y = b;
+    if (x->score != y->score) return x->score < y->score ? -1 : 1;
+    return bytes_compare(x->member, y->member);
+}
+
+/* ---- keys of entries: on the stack, if they are as short as most ---- */
+
+struct entry_key {
+    struct buf buf;
+    uint8_t room[128];
+};
+
+static struct bytes key_init(struct entry_key *k, uint64_t order, struct bytes member)
+{
+    size_t size = COLLECTION_ORDER + member.size;
+    k->buf = size <= sizeof k->room ? (struct buf){k->room, 0, sizeof k->room} : (struct buf){0};
+    be64_put(buf_reserve(&k->buf, size), order);
+    k->buf.size = COLLECTION_ORDER;
+    buf_append_bytes(&k->buf, member);
+    return buf_bytes(&k->buf);
+}
+
+static void key_deinit(struct entry_key *k)
+{
+    if (k->buf.data != k->room) buf_deinit(&k->buf);
+}
+
+static bool find(struct elements *e, uint64_t order, struct bytes member, struct elements_place *p)
+{
+    struct entry_key k;
+    bool found = elements_find(e, key_init(&k, order, member), p);
+    key_deinit(&k);
+    return found;
+}
+
+static bool insert(struct elements *e, struct elements_place *p, uint64_t order,
+                   struct bytes member, struct bytes value)
+{
+    struct entry_key k;
+    bool ok = elements_insert(e, p, key_init(&k, order, member), value);
+    key_deinit(&k);
+    return ok;
+}
+
+static bool append(struct elements *e, struct elements_place *p, uint64_t order,
+                   struct bytes member, struct bytes value)
+{
+    struct entry_key k;
+    bool ok = elements_append(e, p, key_init(&k, order, member), value);
+    key_deinit(&k);
+    return ok;
+}
+
+/* ---- reading ---- */
+
+bool zset_find_plain(struct collection *c, struct bytes member)
+{
+    struct elements_place p;
+    return find(&c->map[0], hash64(member, 0), member, &p);
+}
+
+bool zset_look(struct collection *c, struct bytes member, struct zset_found *f)
+{
+    struct elements_place *p = &f->place;
+    if (c->map[1].count) {
+        f->there = find(&c->map[1], hash64(member, 0), member, p);
+        if (f->there) f->score = zset_at_hash(p).score;
+        return f->there;
+    }
+    f->there = c->map[0].count && elements_at(&c->map[0], 0, p);
+    while (f->there && !bytes_equal(collection_member(p->key), member))
+        f->there = elements_next(&c->map[0], p);
+    if (f->there) f->score = zset_at(p).score;
+    return f->there;
+}
+
+bool zset_find(struct collection *c, struct bytes member, double *score)
+{
+    struct zset_found f;
+    if (!zset_look(c, member, &f)) return false;
+    *score = f.score;
+    return true;
+}
+
+bool zset_rank(struct collection *c, const struct zset_entry *entry, uint64_t *rank)
+{
+    struct elements_place p;
+    bool found = find(&c->map[0], zset_order(entry->score), entry->member, &p);
+    *rank = p.rank;
+    return found;
+}
+
+/* ---- the map by member ---- */
+
+struct hashed {
+    uint64_t hash;
+    const struct zset_entry *entry;
+};
+
+static int by_hash(const void *a, const void *b)
+{
+    const struct hashed *x = a, *y = b;
+    if (x->hash != y->hash) return x->hash < y->hash ? -1 : 1;
+    return bytes_compare(x->entry->member, y->entry->member);
+}
+
+/* Puts all members into the empty map[1]: in its order, so that its runs are full. */
+static bool index_fill(struct collection *c, const struct zset_entry *entries, size_t count)
+{
+    struct elements *e = &c->map[1];
+    struct elements_place p;
+    uint8_t score[8];
+    bool ok = true;
+    if (!view_sorts(e->rows->view, count)) return false;
+    if (!view_allocates(e->rows->view, count * sizeof(struct hashed))) return false;
+    struct hashed *all = mem_alloc(count * sizeof *all);
+    for (size_t i = 0; i < count; i++)
+        all[i] = (struct hashed){hash64(entries[i].member, 0), &entries[i]};
+    qsort(all, count, sizeof *all, by_hash);
+    (void)elements_at(e, e->count, &p);
+    for (size_t i = 0; i < count && ok; i++) {
+        be64_put(score, zset_order(all[i].entry->score));
+        ok = append(e, &p, all[i].hash, all[i].entry->member, bytes_of(score, sizeof score));
+    }
+    mem_free(all);
+    return ok;
+}
+
+/* All entries of map[0], which a change of the other map leaves where they are. */
+static bool index_make(struct collection *c)
+{
+    struct elements *e = &c->map[0];
+    struct elements_place p;
+    struct zset_entry *entries = mem_alloc(e->count * sizeof *entries);
+    size_t n = 0;
+    for (bool more = elements_at(e, 0, &p); more; more = elements_next(e, &p))
+        entries[n++] = zset_at(&p);
+    bool ok = !e->rows->view->missed && index_fill(c, entries, n);
+    mem_free(entries);
+    return ok;
+}
+
+/* Z2, after map[0] has changed. */
+static bool settle(struct collection *c)
+{
+    struct elements *all = &c->map[0], *index = &c->map[1];
+    if (all->depth && !index->count) return index_make(c);
+    if (!all->depth && all->root.size <= ZSET_SHORT) return elements_remove(index, 0, index->count);
+    return true;
+}
+
+/* f: what zset_look said of the member. */
+static bool index_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f)
+{
+    struct elements *e = &c->map[1];
+    uint8_t written[8];
+    be64_put(written, zset_order(entry->score));
+    struct bytes score = bytes_of(written, sizeof written);
+    if (f->there) return elements_replace(e, &f->place, score);
+    return insert(e, &f->place, hash64(entry->member, 0), entry->member, score);
+}
+
+static bool index_remove(struct collection *c, struct bytes member)
+{
+    struct elements_place p;
+    return find(&c->map[1], hash64(member, 0), member, &p) &&
+           elements_remove(&c->map[1], p.rank, 1);
+}
+
+/* ---- changing ---- */
+
+static bool order_add(struct collection *c, const struct zset_entry *entry)
+{
+    struct elements_place p;
+    uint64_t order = zset_order(entry->score);
+    return !find(&c->map[0], order, entry->member, &p) &&
+           insert(&c->map[0], &p, order, entry->member, (struct bytes){0});
+}
+
+static bool order_remove(struct collection *c, const struct zset_entry *entry)
+{
+    uint64_t rank;
+    return zset_rank(c, entry, &rank) && elements_remove(&c->map[0], rank, 1);
+}
+
+bool zset_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f)
+{
+    if (c->map[1].count && !index_put(c, entry, f)) return false;
+    if (f->there && !order_remove(c, &(struct zset_entry){f->score, entry->member})) return false;
+    return order_add(c, entry) && settle(c);
+}
+
+bool zset_remove(struct collection *c, const struct zset_entry *entry)
+{
+    if (c->map[1].count && !index_remove(c, entry->member)) return false;
+    return order_remove(c, entry) && settle(c);
+}
+
+/* All but these: what stays is written anew, and all that was there goes at once. It must be the
+ * first change of the collection. */
+static bool remove_most(struct collection *c, uint64_t from, uint64_t count)
+{
+    struct elements *e = &c->map[0];
+    struct elements_place p;
+    ASSERT(!c->rows.changed.count && !e->own.data);
+    if (!view_allocates(e->rows->view, (e->count - count) * sizeof(struct zset_entry)))
+        return false;
+    struct zset_entry *entries = mem_alloc((e->count - count + 1) * sizeof *entries);
+    size_t n = 0;
+    bool more = elements_at(e, from ? 0 : count, &p);
+    while (more) {
+        entries[n++] = zset_at(&p);
+        more = p.rank + 1 == from ? elements_at(e, from + count, &p) : elements_next(e, &p);
+    }
+    bool ok = !e->rows->view->missed;
+    if (ok) {
+        for (unsigned i = 0; i < COLLECTION_MAPS; i++)
+            c->map[i] = (struct elements){.rows = &c->rows};
+        c->rows.objid = c->rows.last = 0;
+        events_note(c->rows.view, EVENT_WROTE, c->o.key);
+        c->replaces = true;
+        ok = zset_fill(c, entries, n);
+    }
+    mem_free(entries);
+    return ok;
+}
+
+bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
+{
+    struct elements *e = &c->map[0];
+    struct elements_place p;
+    struct buf members = {0};
+    if (!count) return true;
+    if (e->rows->view->missed) return false;
+    zset_expect(c, count);
+    if (count > e->count / 2) return remove_most(c, from, count);
+    bool more = c->map[1].count && !MUTANT(MUTANT_ZSET_INDEX) && elements_at(e, from, &p);
+    for (uint64_t n = count; more && n; more = elements_next(e, &p), n--)
+        if (view_allocates(e->rows->view, p.key.size)) buf_blob(&members, collection_member(p.key));
+    struct reader r = reader_of(buf_bytes(&members));
+    bool ok = !e->rows->view->missed && elements_remove(e, from, count);
+    while (ok && reader_left(&r)) ok = index_remove(c, reader_blob(&r));
+    buf_deinit(&members);
+    return ok && settle(c);
+}
+
+bool zset_fill(struct collection *c, const struct zset_entry *entries, size_t count)
+{
+    struct elements *e = &c->map[0];
+    struct elements_place p;
+    ASSERT(!e->count);
+    (void)elements_at(e, 0, &p);
+    for (size_t i = 0; i < count; i++)
+        if (!append(e, &p, zset_order(entries[i].score), entries[i].member, (struct bytes){0}))
+            return false;
+    return !e->depth || index_fill(c, entries, count);
+}
+
+bool zset_store(struct view *v, const struct object *o, const struct zset_entry *entries,
+                size_t count)
+{
+    struct collection c;
+    collection_new(v, o, OBJECT_ZSET, &c);
+    bool ok = zset_fill(&c, entries, count);
+    collection_end(&c);
+    return ok;
+}
+
+/* ---- looking over ---- */
+
+bool zset_sound(struct collection *c)
+{
+    struct elements *e = &c->map[0], *index = &c->map[1];
+    struct elements_place p;
+    double score;
+    if (index->count && index->count != e->count) return false; /* Z1 */
+    if (e->depth ? !index->count : e->root.size <= ZSET_SHORT && index->count)
+        return false; /* Z2 */
+    for (bool more = e->count && elements_at(e, 0, &p); more; more = elements_next(e, &p)) {
+        struct zset_entry x = zset_at(&p);
+        if (!zset_find(c, x.member, &score) || score != x.score) return false;
+    }
+    return true;
+}
+
+/* ---- answering ---- */
+
+void zset_reply_head(struct reply *out, uint64_t count, bool scores)
+{
+    reply_array(out, scores && out->version < 3 ? 2 * count : count);
+}
+
+void zset_reply(struct reply *out, const struct zset_entry *entry, bool scores)
+{
+    if (scores && out->version >= 3) reply_array(out, 2);
+    reply_bulk(out, entry->member);
+    if (scores) reply_double(out, (long double)entry->score);
+}

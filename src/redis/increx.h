@@ -1,9 +1,0 @@
-#ifndef SYNOD_REDIS_INCREX_H
-#define SYNOD_REDIS_INCREX_H
-
-#include "redis/command.h"
-
-/* INCREX: adds within bounds, and sets the time to live. */
-cmd_fn increx_command;
-
-#endif

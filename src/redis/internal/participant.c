@@ -1,0 +1,614 @@
+#include "redis/internal/participant.h"
+#include "redis/internal/staged_copy.h"
+#include "redis/command/scan_txn.h"
+#include "base/assert.h"
+#include "base/mutant.h"
+#include "redis/internal/job.h"
+#include "redis/command/multi.h"
+#include "redis/encoding/object.h"
+#include "redis/command/idempotency.h"
+#include "redis/command/tables.h"
+#include "ring/slot.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
+#include "shard/remote_rows.h"
+
+#define ERR_BAD      "ERR not what nodes send each other of a transaction"
+#define ANSWER_MAX   (8u << 20) /* bytes of rows in an answer, before the last one */
+#define RECORD_SPARE 4096       /* effects of a decision, beyond those of what was prepared */
+
+/* ---- as bytes ---- */
+
+void txn_put_id(struct buf *out, struct txn_id id)
+{
+    buf_u64(out, id.who);
+    buf_u64(out, id.seq);
+}
+
+bool txn_get_id(struct bytes in, struct txn_id *id)
+{
+    struct reader r = reader_of(in);
+    id->who = reader_u64(&r);
+    id->seq = reader_u64(&r);
+    return !r.bad && reader_left(&r) == 0;
+}
+
+bool txn_row_id(struct bytes key, struct txn_id *id)
+{
+    if (key.size != KEYS_TXN_HEAD + 16 || key.data[2] != KEYS_TXN) return false;
+    id->who = be64_get(key.data + KEYS_TXN_HEAD);
+    id->seq = be64_get(key.data + KEYS_TXN_HEAD + 8);
+    return true;
+}
+
+void txn_record_put(struct buf *out, const struct txn_record *r)
+{
+    buf_u8(out, r->state);
+    buf_u64(out, r->start);
+    buf_u32(out, r->anchor);
+    buf_varint(out, r->count);
+    buf_append_bytes(out, r->groups);
+    if (r->state != TXN_PREPARED) return;
+    buf_blob(out, r->items);
+    buf_blob(out, r->effects);
+}
+
+bool txn_record_get(struct bytes in, struct txn_record *r)
+{
+    struct reader at = reader_of(in);
+    *r = (struct txn_record){.state = reader_u8(&at)};
+    r->start = reader_u64(&at);
+    r->anchor = reader_u32(&at);
+    uint64_t count = reader_varint(&at);
+    if (at.bad || count == 0 || count > SLOT_COUNT) return false;
+    r->count = (uint32_t)count;
+    r->groups = reader_take(&at, r->count * 4);
+    if (r->state == TXN_PREPARED) {
+        r->items = reader_blob(&at);
+        r->effects = reader_blob(&at);
+    } else if (r->state != TXN_DECIDED) {
+        return false;
+    }
+    return !at.bad && reader_left(&at) == 0 && locks_items_sound(r->items);
+}
+
+/* ---- the commands, as arguments ---- */
+
+static struct txn_id id_of(const struct cmd_args *a)
+{
+    struct txn_id id = {0};
+    (void)txn_get_id(a->v[2], &id);
+    return id;
+}
+
+static uint64_t number_of(struct bytes in)
+{
+    struct reader r = reader_of(in);
+    return reader_u64(&r);
+}
+
+static struct lock_owner *owner_of(struct view *v, const struct cmd_args *a)
+{
+    struct txn_id id;
+    return v->locks && txn_get_id(a->v[2], &id) ? locks_find(v->locks, id) : NULL;
+}
+
+/* G1: the open owner that was given this token, by this leader: no two leaderships give the same.
+ */
+static struct lock_owner *session(const struct locks *l, struct txn_id id, uint64_t token)
+{
+    struct lock_owner *o = l ? locks_find(l, id) : NULL;
+    if (MUTANT(MUTANT_TXN_TOKEN)) return o && o->state == LOCK_OPEN ? o : NULL;
+    return o && o->state == LOCK_OPEN && o->token == token ? o : NULL;
+}
+
+static struct lock_owner *session_of(struct view *v, const struct cmd_args *a)
+{
+    return session(v->locks, id_of(a), number_of(a->v[3]));
+}
+
+static void row_key(const struct view *v, struct txn_id id, struct buf *out)
+{
+    keys_txn(out, v->slot_lo, id.who, id.seq);
+}
+
+static void row_put(struct view *v, struct txn_id id, struct bytes record)
+{
+    struct buf key = {0};
+    row_key(v, id, &key);
+    view_put(v, buf_bytes(&key), record);
+    buf_deinit(&key);
+}
+
+static void row_del(struct view *v, struct txn_id id)
+{
+    struct buf key = {0};
+    row_key(v, id, &key);
+    view_del(v, buf_bytes(&key));
+    buf_deinit(&key);
+}
+
+/* What is said of it waits until it is chosen: to read the row is to have seen it (G6). */
+static void row_see(struct view *v, struct txn_id id)
+{
+    struct buf key = {0};
+    struct bytes record;
+    row_key(v, id, &key);
+    (void)view_get(v, buf_bytes(&key), &record);
+    buf_deinit(&key);
+}
+
+/* ---- evaluated at the leader ---- */
+
+struct reading {
+    struct view *v;
+    struct buf *out;
+    bool failed;
+};
+
+static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    struct reading *r = ctx;
+    struct buf meta = {0};
+    if (r->out->size > ANSWER_MAX) return; /* what is not there is asked for */
+    if (mode == LOCK_RECORD)
+        buf_append_bytes(&meta, key);
+    else
+        keys_meta(&meta, slot_of(key), r->v->db, key);
+    if (!r->failed)
+        r->failed =
+            !rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false, TXN_ROWS, r->out);
+    buf_deinit(&meta);
+}
+
+void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct lock_owner *o = owner_of(v, a);
+    uint64_t token = number_of(a->v[4]);
+    struct buf answer = {0};
+    struct reading r = {v, &answer, false};
+    if (!o || o->state != LOCK_OPEN || (token && o->token != token)) {
+        reply_error(out, TXN_LOST);
+        return;
+    }
+    if (!locks_items_sound(a->v[9])) {
+        reply_error(out, ERR_BAD);
+        return;
+    }
+    if (!o->since_ms) o->since_ms = v->now_ms;
+    v->locking = true;
+    if (a->v[8].size && !multi_unchanged(v, a->v[8])) {
+        if (!v->missed) reply_nil(out);
+        return;
+    }
+    buf_u64(&answer, o->token);
+    buf_u64(&answer, (uint64_t)v->now_ms);
+    buf_u64(&answer, v->locks->newest);
+    if (walk_is_page(a->v[5]))
+        r.failed = !walk_page(v, a->v[5], &answer);
+    else if (a->v[5].size)
+        r.failed =
+            !rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
+                         TXN_ROWS < v->effects_max / 2 ? TXN_ROWS : v->effects_max / 2, &answer);
+    else
+        locks_items(a->v[9], read_item, &r);
+    if (!r.failed) reply_bulk(out, buf_bytes(&answer));
+    buf_deinit(&answer);
+}
+
+void txn_holds(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (session_of(v, a))
+        reply_ok(out);
+    else
+        reply_error(out, TXN_LOST);
+}
+
+static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (!session_of(v, a))
+        reply_error(out, TXN_LOST);
+    else if (!stage_rows(v, a->v[4], a->v[5], a->v[6], out))
+        reply_error(out, ERR_BAD);
+}
+
+void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (!session_of(v, a)) {
+        reply_error(out, TXN_LOST);
+        return;
+    }
+    if (!made_sound(a->v[4])) {
+        reply_error(out, ERR_BAD);
+        return;
+    }
+    (void)made_take(v, a->v[4]);
+    reply_ok(out);
+}
+
+void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct txn_record r;
+    if (!session_of(v, a)) {
+        reply_error(out, TXN_LOST);
+        return;
+    }
+    if (!txn_record_get(a->v[4], &r) || r.state != TXN_PREPARED || !made_sound(r.effects)) {
+        reply_error(out, ERR_BAD);
+        return;
+    }
+    if (a->v[4].size + RECORD_SPARE > v->effects_max) {
+        v->refused = VIEW_EFFECTS_TOO_LARGE;
+        return;
+    }
+    if (v->objids_exhausted && made_needs_objids(r.effects)) {
+        v->refused = VIEW_NO_OBJIDS;
+        return;
+    }
+    row_put(v, id_of(a), a->v[4]);
+    reply_ok(out);
+}
+
+/* A prepared transaction must be able to commit, so it may use the reserve of object ids. */
+static void commit_effects(struct view *v, struct bytes effects)
+{
+    v->objids_exhausted = false;
+    (void)made_take(v, effects);
+}
+
+/* Only what is prepared here can be committed here, and only once. */
+void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct lock_owner *o = owner_of(v, a);
+    struct txn_record r;
+    struct buf record = {0};
+    row_see(v, id_of(a));
+    if (v->missed) return;
+    if (o && o->state == LOCK_PREPARED) {
+        bool sound = txn_record_get(o->record, &r);
+        ASSERT(sound);
+        struct txn_record decided = r;
+        decided.state = TXN_DECIDED;
+        txn_record_put(&record, &decided);
+        commit_effects(v, r.effects);
+        row_put(v, o->id, buf_bytes(&record));
+        buf_deinit(&record);
+    }
+    reply_i64(out, o && o->state != LOCK_OPEN);
+}
+
+void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct lock_owner *o = owner_of(v, a);
+    struct txn_record r;
+    bool commit = number_of(a->v[3]) != 0;
+    row_see(v, id_of(a));
+    if (v->missed) return;
+    if (o && o->state == LOCK_DECIDED) {
+        reply_error(out, ERR_BAD);
+        return;
+    }
+    if (o && o->state == LOCK_PREPARED) {
+        bool sound = txn_record_get(o->record, &r);
+        ASSERT(sound);
+        if (commit) commit_effects(v, r.effects);
+        row_del(v, o->id);
+    }
+    reply_ok(out);
+}
+
+/* G3: what is said of it stays true: an open owner could still prepare, so it goes. */
+void txn_prepared(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    const struct lock_owner *o = owner_of(v, a);
+    row_see(v, id_of(a));
+    if (v->missed) return;
+    reply_i64(out, !o || o->state == LOCK_OPEN ? 0 : o->state == LOCK_PREPARED ? 2 : 1);
+}
+
+/* Asked once somebody is known not to be prepared (G2): whoever asks before it is decided decides
+ * that it is not. */
+void txn_resolve(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct lock_owner *o = owner_of(v, a);
+    row_see(v, id_of(a));
+    if (v->missed) return;
+    if (o && o->state == LOCK_PREPARED) row_del(v, o->id);
+    reply_i64(out, !o ? -1 : o->state == LOCK_DECIDED);
+}
+
+/* The next one of several ids that is decided here; NULL: no more. */
+static struct lock_owner *next_decided(const struct locks *l, struct reader *ids)
+{
+    while (l && reader_left(ids) >= 16) {
+        struct txn_id id = {.who = reader_u64(ids)};
+        id.seq = reader_u64(ids);
+        struct lock_owner *o = locks_find(l, id);
+        if (o && o->state == LOCK_DECIDED) return o;
+    }
+    return NULL;
+}
+
+void txn_forget(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct reader ids = reader_of(a->v[2]);
+    for (struct lock_owner *o; (o = next_decided(v->locks, &ids));) row_del(v, o->id);
+    reply_ok(out);
+}
+
+static void forgotten(struct locks *l, const struct cmd_args *a)
+{
+    struct reader ids = reader_of(a->v[2]);
+    for (struct lock_owner *o; (o = next_decided(l, &ids));) locks_drop(l, o);
+}
+
+void txn_state(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    const struct lock_owner *o = owner_of(v, a);
+    struct buf state = {0};
+    struct txn_record r;
+    row_see(v, id_of(a));
+    if (v->missed) return;
+    if (!o) {
+        reply_nil(out);
+        return;
+    }
+    buf_u8(&state, o->state);
+    buf_u64(&state, o->start);
+    if (o->state != LOCK_OPEN) {
+        bool sound = txn_record_get(o->record, &r);
+        ASSERT(sound);
+        buf_u32(&state, r.anchor);
+        buf_append_bytes(&state, r.groups);
+    }
+    reply_bulk(out, buf_bytes(&state));
+    buf_deinit(&state);
+}
+
+bool txn_state_get(struct bytes in, struct txn_state *s)
+{
+    struct reader r = reader_of(in);
+    *s = (struct txn_state){.state = reader_u8(&r)};
+    s->start = reader_u64(&r);
+    if (r.bad || s->state > LOCK_DECIDED) return false;
+    if (s->state == LOCK_OPEN) return reader_left(&r) == 0;
+    s->anchor = reader_u32(&r);
+    s->groups = reader_take(&r, reader_left(&r));
+    return !r.bad && s->groups.size % 4 == 0;
+}
+
+/* ---- around the evaluation ---- */
+
+bool txn_lock_request(struct locks *l, const struct cmd_args *a, struct lock_request *out)
+{
+    uint64_t token = number_of(a->v[4]);
+    *out = (struct lock_request){id_of(a), txn_start(a), a->v[9], .holds = true};
+    const struct lock_owner *o = locks_find(l, out->id);
+    if (out->start > l->newest) l->newest = out->start;
+    if (o && o->state != LOCK_OPEN) return false;
+    if (token && (!o || o->token != token)) return false;
+    return locks_items_sound(out->items);
+}
+
+static bool lock_admits(struct locks *l, const struct cmd_args *a, uint64_t now)
+{
+    struct lock_request request;
+    if (!txn_lock_request(l, a, &request)) return true; /* txn_lock answers the error */
+    if (locks_take(l, request.id, request.start, request.items, now) == LOCKS_WAIT) return false;
+    if (a->v[3].size > 8)
+        locks_note_command(l, locks_find(l, request.id), request.items,
+                           a->v[3].data[8] == TXN_COMMAND_READS, now);
+    return true;
+}
+
+struct bars {
+    const struct locks *locks;
+    enum lock_mode mode;
+    bool barred;
+};
+
+/* Those that it names, and that it watches. */
+static void each_key(const struct command *c, const struct cmd_args *a,
+                     void (*each)(void *ctx, struct bytes key), void *ctx)
+{
+    struct cmd_args request;
+    c = once_request(c, a, &request);
+    if (c->fn != multi_exec) return (void)command_keys(c, &request, each, ctx);
+    multi_keys(&request, each, ctx);
+    (void)multi_watched_keys(request.v[2], each, ctx);
+}
+
+struct listing {
+    struct buf *items;
+    enum lock_mode mode;
+};
+
+static void list_key(void *ctx, struct bytes key)
+{
+    const struct listing *l = ctx;
+    locks_put_item(l->items, l->mode, key);
+}
+
+void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
+               struct buf *items)
+{
+    struct buf row = {0};
+    if (!(c->flags & CMD_SYSTEM)) each_key(c, a, list_key, &(struct listing){items, mode});
+    if (txn_row(c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
+    buf_deinit(&row);
+}
+
+static void bar_key(void *ctx, struct bytes key)
+{
+    struct bars *b = ctx;
+    if (MUTANT(MUTANT_TXN_PEEK) && b->mode == LOCK_SHARED) return;
+    b->barred |= locks_bar(b->locks, key, b->mode);
+}
+
+bool txn_row(const struct command *c, const struct cmd_args *a, struct buf *out)
+{
+    return once_row(c, a, out) || job_row(c, a, out);
+}
+
+static bool bars_row(const struct locks *l, const struct command *c, const struct cmd_args *a)
+{
+    struct buf row = {0};
+    bool barred = txn_row(c, a, &row) && locks_bar(l, buf_bytes(&row), LOCK_RECORD);
+    buf_deinit(&row);
+    return barred;
+}
+
+bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now)
+{
+    struct bars b = {l, txn_mode(c), false};
+    struct cmd_args request;
+    if (c->fn == txn_lock) return lock_admits(l, a, now);
+    if (!l->owners || txn_is(c)) return true;
+    if (!l->held && !l->walkers && c->first) return true;
+    if (bars_row(l, c, a)) return false;
+    if (c->flags & CMD_SYSTEM) return true;
+    const struct command *inner = once_request(c, a, &request);
+    if (inner->fn != multi_exec && !inner->first) /* about all keys, and who is prepared */
+        return !(inner->flags & CMD_WRITE);
+    each_key(c, a, bar_key, &b);
+    return !b.barred;
+}
+
+struct blocking {
+    const struct locks *locks;
+    enum lock_waiter waiter;
+    uint64_t start;
+    struct lock_wait found;
+};
+
+static void note_key(void *ctx, struct bytes key)
+{
+    struct blocking *b = ctx;
+    locks_note_wait(b->locks, key, b->waiter, b->start, &b->found);
+}
+
+static void note_item(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    if (mode != LOCK_GROUP) note_key(ctx, key);
+}
+
+struct lock_wait txn_blocking_key(const struct locks *l, const struct command *c,
+                                  const struct cmd_args *a)
+{
+    struct blocking b = {l, txn_mode(c) == LOCK_SHARED ? LOCK_WAITER_READ : LOCK_WAITER_WRITE};
+    if (c->fn == txn_lock) {
+        /* A transaction that holds locks here can be wounded, and must learn that promptly. */
+        if (locks_find(l, id_of(a)) || !locks_items_sound(a->v[9])) return b.found;
+        b.waiter = LOCK_WAITER_TXN;
+        b.start = txn_start(a);
+        locks_items(a->v[9], note_item, &b);
+    } else if (!(c->flags & CMD_SYSTEM) && c->spread == CMD_SPREAD_NONE) {
+        each_key(c, a, note_key, &b);
+    }
+    return b.found;
+}
+
+uint64_t txn_saw(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t saw)
+{
+    if (c->fn != txn_lock && c->fn != txn_holds) return saw;
+    struct lock_owner *o = locks_find(l, id_of(a));
+    if (!o) return saw;
+    if (saw > o->sees) o->sees = saw;
+    return c->fn == txn_lock || MUTANT(MUTANT_TXN_DIRTY) ? 0 : o->sees;
+}
+
+void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now)
+{
+    if (c->fn == txn_forget) {
+        forgotten(l, a);
+        return;
+    }
+    struct lock_owner *o = locks_find(l, id_of(a));
+    struct txn_record r;
+    struct buf record = {0};
+    if (!o || c->fn == txn_lock || c->fn == txn_state) return;
+    if (c->fn == txn_stage) {
+        o->at = now;
+    } else if (c->fn == txn_holds) {
+        if (session(l, o->id, number_of(a->v[3]))) locks_firm(o, now);
+    } else if (c->fn == txn_prepare) {
+        if (o->state == LOCK_OPEN && o->token == number_of(a->v[3]))
+            locks_advance(l, o, LOCK_PREPARED, a->v[4], now);
+    } else if (c->fn == txn_decide) {
+        if (o->state != LOCK_PREPARED || !txn_record_get(o->record, &r)) return;
+        r.state = TXN_DECIDED;
+        txn_record_put(&record, &r);
+        locks_advance(l, o, LOCK_DECIDED, buf_bytes(&record), now);
+        buf_deinit(&record);
+    } else if (c->fn == txn_apply) {
+        if (o->state == LOCK_OPEN && o->token == number_of(a->v[3])) locks_drop(l, o);
+    } else if (c->fn == txn_prepared) {
+        if (o->state == LOCK_OPEN && !MUTANT(MUTANT_TXN_PREPARED)) locks_drop(l, o);
+    } else if (o->state != LOCK_DECIDED) {
+        locks_drop(l, o); /* FINISH, RESOLVE */
+    }
+}
+
+struct bytes txn_applies(const struct locks *l, const struct command *c, const struct cmd_args *a)
+{
+    bool will = c->fn == txn_apply && session(l, id_of(a), number_of(a->v[3]));
+    return will ? a->v[4] : (struct bytes){0};
+}
+
+bool txn_votes(const struct command *c, const struct cmd_args *a, struct bytes *effects,
+               struct bytes *items)
+{
+    struct txn_record r;
+    if (c->fn == txn_apply) return *effects = a->v[4], *items = a->v[5], locks_items_sound(*items);
+    if (c->fn != txn_prepare || !txn_record_get(a->v[4], &r)) return false;
+    return *effects = r.effects, *items = r.items, true;
+}
+
+struct written {
+    void (*each)(void *ctx, struct bytes key);
+    void *ctx;
+};
+
+static void written_item(void *ctx, enum lock_mode mode, struct bytes key)
+{
+    const struct written *w = ctx;
+    if (mode == LOCK_EXCLUSIVE) w->each(w->ctx, key);
+}
+
+void txn_written(const struct locks *l, const struct command *c, const struct cmd_args *a,
+                 void (*each)(void *ctx, struct bytes key), void *ctx)
+{
+    struct written w = {each, ctx};
+    struct txn_record r;
+    struct lock_owner *o = locks_find(l, id_of(a));
+    bool done = c->fn == txn_decide || (c->fn == txn_finish && number_of(a->v[3]));
+    if (MUTANT(MUTANT_WORD_PREPARED)) done = c->fn == txn_prepare;
+    if (c->fn == txn_apply && locks_items_sound(a->v[5])) locks_items(a->v[5], written_item, &w);
+    if (done && o && o->state == LOCK_PREPARED && txn_record_get(o->record, &r))
+        locks_items(r.items, written_item, &w);
+}
+
+#define TXN(name, arity, flags, fn, summary, ...)                                                  \
+    {                                                                                              \
+        name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_GROUP | (flags), 0, 0, 0,          \
+            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(N) for N keys", summary, "",           \
+            __VA_ARGS__                                                                            \
+    }
+
+const struct command txn_commands[] = {
+    TXN("apply", 6, CMD_WRITE | CMD_DENYOOM, txn_apply, "The only part that writes"),
+    TXN("apply-free", 6, CMD_WRITE, txn_apply, "The same, where it needs no room"),
+    TXN("decide", 3, CMD_WRITE, txn_decide, "Commit, at the anchor"),
+    TXN("finish", 4, CMD_WRITE, txn_finish, "What was decided", .kind = CMD_IS_FINISH),
+    TXN("forget", 3, CMD_WRITE, txn_forget, "Everybody knows what was decided",
+        .kind = CMD_IS_FORGET),
+    TXN("holds", 4, CMD_READONLY, txn_holds, "Is all still locked?", .kind = CMD_IS_HOLDS),
+    TXN("lock", 10, CMD_READONLY, txn_lock, "Lock keys and read them", .kind = CMD_IS_LOCK),
+    TXN("prepare", 5, CMD_WRITE | CMD_DENYOOM, txn_prepare, "One part of several that write"),
+    TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "The same, where it needs no room"),
+    TXN("prepared", 3, CMD_READONLY, txn_prepared, "Is it prepared, or will it ever be?"),
+    TXN("resolve", 3, CMD_WRITE, txn_resolve, "What was decided?", .kind = CMD_IS_RESOLVE),
+    TXN("stage", 7, CMD_WRITE | CMD_DENYOOM, txn_stage, "Rows of a copy, ahead of it"),
+    TXN("state", 3, CMD_READONLY, txn_state, "What is known of it?", .kind = CMD_IS_STATE),
+};
+const size_t txn_command_count = sizeof txn_commands / sizeof *txn_commands;

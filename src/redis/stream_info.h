@@ -1,9 +1,0 @@
-/* XINFO: what there is to know of a stream, its groups and their consumers. */
-#ifndef SYNOD_REDIS_STREAM_INFO_H
-#define SYNOD_REDIS_STREAM_INFO_H
-
-#include "redis/command.h"
-
-cmd_fn stream_info_stream, stream_info_groups, stream_info_consumers;
-
-#endif

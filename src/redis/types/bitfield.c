@@ -1,0 +1,247 @@
+/* BITFIELD: integers of 1 to 64 bits that lie anywhere in a string.
+ *
+ * The arguments are read twice: first to see that all are right, and how far they write; then to do
+ * it. Meanwhile the pieces of the string that were touched are kept at hand, so that each is read
+ * and written once, however many operations there are. */
+#include "redis/types/bitmaps.h"
+#include "base/assert.h"
+#include "base/mem.h"
+
+/* ---- operations ---- */
+
+enum field_verb { FIELD_GET, FIELD_SET, FIELD_INCRBY };
+enum field_overflow { FIELD_WRAP, FIELD_SAT, FIELD_FAIL };
+
+struct field {
+    uint8_t verb, overflow, width;
+    bool is_signed;
+    int64_t offset, value;
+};
+
+struct fields_at { /* where the reading of the arguments is */
+    const struct cmd_args *a;
+    uint32_t next;
+    uint8_t overflow;
+};
+
+static bool parse_overflow(struct bytes word, uint8_t *overflow)
+{
+    static const char *const names[] = {"wrap", "sat", "fail"};
+    for (uint8_t i = 0; i < 3; i++)
+        if (bytes_equal_nocase(word, names[i])) {
+            *overflow = i;
+            return true;
+        }
+    return false;
+}
+
+/* i1 to i64, u1 to u63. */
+static bool parse_encoding(struct bytes word, struct field *f)
+{
+    int64_t width;
+    if (word.size < 2 || (word.data[0] != 'i' && word.data[0] != 'u') ||
+        !bytes_to_i64(bytes_of(word.data + 1, word.size - 1), &width))
+        return false;
+    f->is_signed = word.data[0] == 'i';
+    if (width < 1 || width > 63 + f->is_signed) return false;
+    f->width = (uint8_t)width;
+    return true;
+}
+
+/* False: there is none left, or the error is written (`bad`). */
+static bool next_field(struct fields_at *at, struct field *f, bool *bad, struct reply *out)
+{
+    static const char *const verbs[] = {"get", "set", "incrby"};
+    const struct bytes *v = at->a->v;
+    uint32_t left;
+
+    *bad = true;
+    while ((left = at->a->count - at->next) >= 2 && bytes_equal_nocase(v[at->next], "overflow")) {
+        if (!parse_overflow(v[at->next + 1], &at->overflow)) {
+            reply_error(out, "ERR Invalid OVERFLOW type specified");
+            return false;
+        }
+        at->next += 2;
+    }
+    if (left == 0) {
+        *bad = false;
+        return false;
+    }
+    *f = (struct field){.overflow = at->overflow};
+    while (f->verb < 3 && !bytes_equal_nocase(v[at->next], verbs[f->verb])) f->verb++;
+    uint32_t words = f->verb == FIELD_GET ? 3 : 4;
+    if (f->verb == 3 || left < words) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
+    if (!parse_encoding(v[at->next + 1], f)) {
+        reply_error(out, "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is "
+                         "not supported but i64 is.");
+        return false;
+    }
+    if (!bits_offset(v[at->next + 2], f->width, &f->offset, out)) return false;
+    if (f->verb != FIELD_GET && !bytes_to_i64(v[at->next + 3], &f->value)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
+    at->next += words;
+    *bad = false;
+    return true;
+}
+
+/* How many operations there are, and the size that the string has at least once they are done (0:
+ * nothing is written). False: the error is written. */
+static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, struct reply *out)
+{
+    struct fields_at at = {.a = a, .next = 2};
+    struct field f;
+    bool bad;
+    for (*count = *size = 0; next_field(&at, &f, &bad, out); ++*count) {
+        size_t end = (size_t)(f.offset + f.width + 7) / 8;
+        if (f.verb != FIELD_GET && end > *size) *size = end;
+    }
+    if (bad) return false;
+    if (*size > COMMAND_VALUE_MAX) reply_error(out, ERR_TOO_LARGE);
+    return *size <= COMMAND_VALUE_MAX;
+}
+
+/* ---- the string ---- */
+
+#define PIECES (COMMAND_VALUE_MAX / CONTENT_PIECE + 1) /* a field may begin in the last byte */
+
+struct pieces {
+    struct view *v;
+    struct object o;
+    uint8_t *piece[PIECES]; /* CONTENT_PIECE bytes; NULL: not touched yet */
+    bool changed[PIECES];
+};
+
+/* NULL: the view missed. */
+static uint8_t *byte_of(struct pieces *p, size_t at)
+{
+    size_t number = at / CONTENT_PIECE, from = number * CONTENT_PIECE, had = content_size(&p->o);
+    if (!p->piece[number]) {
+        size_t left = from < had ? had - from : 0;
+        struct buf room = {0};
+        if (!content_read(p->v, &p->o, left ? from : 0, left < CONTENT_PIECE ? left : CONTENT_PIECE,
+                          &room)) {
+            buf_deinit(&room);
+            return NULL;
+        }
+        p->piece[number] = mem_zalloc(CONTENT_PIECE);
+        if (room.size) memcpy(p->piece[number], room.data, room.size);
+        buf_deinit(&room);
+    }
+    return p->piece[number] + at % CONTENT_PIECE;
+}
+
+/* The field's bits, as they are or, if `set`, with others in their place. False: the view missed.
+ */
+static bool field_bits(struct pieces *p, const struct field *f, uint64_t *bits, bool set)
+{
+    size_t first = (size_t)f->offset / 8, last = (size_t)(f->offset + f->width - 1) / 8;
+    unsigned behind = 7 - (unsigned)(f->offset + f->width - 1) % 8;
+    unsigned __int128 all = 0, mask = ((unsigned __int128)1 << f->width) - 1;
+    for (size_t i = first; i <= last; i++) {
+        const uint8_t *byte = byte_of(p, i);
+        if (!byte) return false;
+        all = all << 8 | *byte;
+    }
+    if (!set) {
+        *bits = (uint64_t)(all >> behind & mask);
+        return true;
+    }
+    all = (all & ~(mask << behind)) | (*bits & mask) << behind;
+    for (size_t i = last + 1; i-- > first; all >>= 8) {
+        *byte_of(p, i) = (uint8_t)all;
+        p->changed[i / CONTENT_PIECE] = true;
+    }
+    return true;
+}
+
+/* Makes the string at least `size` long, with what has changed. */
+static bool write_back(struct pieces *p, size_t size)
+{
+    size_t had = content_size(&p->o);
+    if (size > had) {
+        if (!byte_of(p, size - 1)) return false;
+        p->changed[(size - 1) / CONTENT_PIECE] = true;
+    } else {
+        size = had;
+    }
+    for (size_t i = 0; i * CONTENT_PIECE < size; i++) {
+        size_t at = i * CONTENT_PIECE, left = size - at;
+        if (!p->changed[i]) continue;
+        struct bytes piece = bytes_of(p->piece[i], left < CONTENT_PIECE ? left : CONTENT_PIECE);
+        if (!content_write(p->v, &p->o, at, piece)) return false;
+        if (object_get(p->v, p->o.key, &p->o) == OBJECT_MISSED) return false;
+    }
+    return true;
+}
+
+/* ---- doing it ---- */
+
+static int64_t meaning(const struct field *f, uint64_t bits)
+{
+    unsigned spare = 64 - f->width;
+    return f->is_signed ? (int64_t)(bits << spare) >> spare : (int64_t)bits;
+}
+
+/* What is stored for `wanted`. False: it does not fit, and is not to be stored. */
+static bool fit(const struct field *f, __int128 wanted, uint64_t *bits)
+{
+    __int128 most = ((__int128)1 << (f->width - f->is_signed)) - 1,
+             least = f->is_signed ? -most - 1 : 0;
+    bool fits = wanted >= least && wanted <= most;
+    if (!fits && f->overflow == FIELD_FAIL) return false;
+    if (!fits && f->overflow == FIELD_SAT) wanted = wanted < least ? least : most;
+    *bits = (uint64_t)wanted & (uint64_t)(((__int128)1 << f->width) - 1);
+    return true;
+}
+
+static bool run_field(struct pieces *p, const struct field *f, struct reply *out)
+{
+    uint64_t old, bits;
+    if (!field_bits(p, f, &old, false)) return false;
+    __int128 wanted = meaning(f, old);
+    if (f->verb == FIELD_INCRBY)
+        wanted += f->value;
+    else if (f->verb == FIELD_SET)
+        wanted = f->is_signed ? (__int128)f->value : (__int128)(uint64_t)f->value;
+    if (!fit(f, wanted, &bits)) {
+        reply_nil(out);
+        return true;
+    }
+    reply_i64(out, meaning(f, f->verb == FIELD_INCRBY ? bits : old));
+    return f->verb == FIELD_GET || field_bits(p, f, &bits, true);
+}
+
+static void run(struct view *v, const struct cmd_args *a, bool readonly, struct reply *out)
+{
+    struct pieces p = {.v = v};
+    struct fields_at at = {.a = a, .next = 2};
+    struct field f;
+    size_t count, size;
+    bool bad, read = true;
+
+    if (!check_fields(a, &count, &size, out)) return;
+    if (size && readonly) {
+        reply_error(out, "ERR BITFIELD_RO only supports the GET subcommand");
+        return;
+    }
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &p.o, out) == OBJECT_MISSED) return;
+    reply_array(out, count);
+    while (read && next_field(&at, &f, &bad, out)) read = run_field(&p, &f, out);
+    if (read && size) (void)write_back(&p, size);
+    for (size_t i = 0; i < PIECES; i++) mem_free(p.piece[i]);
+}
+
+void bitfield_command(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    run(v, a, false, out);
+}
+
+void bitfield_ro_command(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    run(v, a, true, out);
+}

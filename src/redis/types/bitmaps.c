@@ -1,0 +1,386 @@
+/* Bitmaps: strings by their bits. Bit 0 is the highest of the first byte. BITFIELD is in
+ * bitfield.c. */
+#include "redis/types/bitmaps.h"
+#include "redis/command/tables.h"
+
+bool bits_offset(struct bytes text, unsigned width, int64_t *offset, struct reply *out)
+{
+    int64_t unit = 1, n;
+    if (width && text.size && text.data[0] == '#') {
+        unit = width;
+        text = bytes_of(text.data + 1, text.size - 1);
+    }
+    if (!bytes_to_i64(text, &n) || __builtin_mul_overflow(n, unit, &n) || n < 0) {
+        reply_error(out, ERR_BIT_OFFSET);
+        return false;
+    }
+    if (n / 8 >= COMMAND_VALUE_MAX) {
+        reply_error(out, ERR_BIT_OFFSET " (strings have at most 32 MiB in synod)");
+        return false;
+    }
+    *offset = n;
+    return true;
+}
+
+/* Some bytes of a string, borrowed where it is short. False: the view missed. */
+static bool read_bytes(struct view *v, const struct object *o, size_t from, size_t size,
+                       struct buf *room, struct bytes *bytes)
+{
+    if (!o->objid) {
+        *bytes = bytes_of(o->string.data + from, size);
+        return true;
+    }
+    buf_clear(room);
+    if (!content_read(v, o, from, size, room)) return false;
+    *bytes = buf_bytes(room);
+    return true;
+}
+
+/* ---- one bit ---- */
+
+/* 0 beyond the end. False: the view missed. */
+static bool byte_at(struct view *v, const struct object *o, size_t at, uint8_t *byte)
+{
+    struct buf room = {0};
+    struct bytes one;
+    *byte = 0;
+    if (at >= content_size(o)) return true;
+    bool read = read_bytes(v, o, at, 1, &room, &one);
+    if (read) *byte = one.data[0];
+    buf_deinit(&room);
+    return read;
+}
+
+static void bits_setbit(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    int64_t offset, bit;
+    uint8_t old;
+
+    if (!bits_offset(a->v[2], 0, &offset, out)) return;
+    if (!bytes_to_i64(a->v[3], &bit) || bit < 0 || bit > 1) {
+        reply_error(out, "ERR bit is not an integer or out of range");
+        return;
+    }
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    size_t at = (size_t)offset / 8;
+    if (!byte_at(v, &o, at, &old)) return;
+    uint8_t mask = (uint8_t)(0x80 >> offset % 8), byte = bit ? old | mask : old & (uint8_t)~mask;
+    if ((byte != old || at >= content_size(&o)) && !content_write(v, &o, at, bytes_of(&byte, 1)))
+        return;
+    reply_i64(out, (old & mask) != 0);
+}
+
+static void bits_getbit(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    int64_t offset;
+    uint8_t byte;
+
+    if (!bits_offset(a->v[2], 0, &offset, out)) return;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (byte_at(v, &o, (size_t)offset / 8, &byte)) reply_i64(out, byte >> (7 - offset % 8) & 1);
+}
+
+/* ---- ranges ---- */
+
+/* The bits that [start [end [BYTE | BIT]]] means. */
+struct span {
+    int64_t from, to; /* [from, to); empty if from >= to */
+    bool crossed;     /* both from the end, and the start behind the end */
+};
+
+static int64_t from_end(int64_t place, int64_t size)
+{
+    if (place < 0) place += size;
+    return place < 0 ? 0 : place;
+}
+
+/* `words` are the arguments. False: the error is written. */
+static bool parse_span(const struct bytes *words, uint32_t count, size_t size, struct span *s,
+                       struct reply *out)
+{
+    int64_t start = 0, end = -1, units = (int64_t)size, bits = 8;
+    if (count <= 3 && ((count > 0 && !bytes_to_i64(words[0], &start)) ||
+                       (count > 1 && !bytes_to_i64(words[1], &end)))) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return false;
+    }
+    if (count == 3 && bytes_equal_nocase(words[2], "bit")) {
+        units *= 8, bits = 1;
+    } else if (count > 3 || (count == 3 && !bytes_equal_nocase(words[2], "byte"))) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
+    s->crossed = start < 0 && end < 0 && start > end;
+    start = from_end(start, units), end = from_end(end, units);
+    if (start > units) start = units;
+    if (end >= units) end = units - 1;
+    s->from = start * bits, s->to = (end + 1) * bits;
+    return true;
+}
+
+static uint64_t count_ones(struct bytes s)
+{
+    uint64_t ones = 0, word;
+    for (; s.size >= 8; s.data += 8, s.size -= 8) {
+        memcpy(&word, s.data, 8);
+        ones += (unsigned)__builtin_popcountll(word);
+    }
+    while (s.size) ones += (unsigned)__builtin_popcount(s.data[--s.size]);
+    return ones;
+}
+
+static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    struct span s;
+    struct buf room = {0};
+    struct bytes bytes;
+
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (o.type == OBJECT_NONE) {
+        reply_i64(out, 0);
+        return;
+    }
+    if (a->count == 3) {
+        reply_error(out, ERR_SYNTAX);
+        return;
+    }
+    if (!parse_span(a->v + 2, a->count - 2, content_size(&o), &s, out)) return;
+    if (s.from >= s.to || s.crossed) {
+        reply_i64(out, 0);
+        return;
+    }
+    size_t first = (size_t)s.from / 8, last = (size_t)(s.to - 1) / 8;
+    if (read_bytes(v, &o, first, last - first + 1, &room, &bytes)) {
+        unsigned before = bytes.data[0] >> (8 - s.from % 8),
+                 behind = bytes.data[last - first] & 0xffu >> ((s.to - 1) % 8 + 1);
+        reply_i64(out, (int64_t)count_ones(bytes) - __builtin_popcount(before) -
+                           __builtin_popcount(behind));
+    }
+    buf_deinit(&room);
+}
+
+/* The first place in [from, to) where there is `bit`, or `to`. */
+static int64_t find_bit(struct bytes s, int64_t from, int64_t to, bool bit)
+{
+    const uint64_t passed = bit ? 0 : UINT64_MAX;
+    uint64_t word;
+    while (from < to) {
+        size_t at = (size_t)from / 8;
+        if (from % 8 == 0 && s.size - at >= 8 && (memcpy(&word, s.data + at, 8), word == passed)) {
+            from += 64;
+            continue;
+        }
+        unsigned rest = (s.data[at] ^ (uint8_t)passed) & 0xffu >> from % 8;
+        from = (int64_t)at * 8 + (rest ? __builtin_clz(rest) - 24 : 8);
+        if (rest) break;
+    }
+    return from < to ? from : to;
+}
+
+/* Looks into a long string step by step, each twice as long: it may be found soon. False: the view
+ * missed. */
+static bool search(struct view *v, const struct object *o, struct span s, bool bit, int64_t *found)
+{
+    struct buf room = {0};
+    size_t step = CONTENT_PIECE, size = (size_t)(s.to + 7) / 8;
+    *found = s.from;
+    while (*found < s.to) {
+        struct bytes part;
+        size_t first = (size_t)*found / 8, n = size - first < step ? size - first : step;
+        int64_t base = (int64_t)first * 8, end = base + (int64_t)n * 8;
+        if (end > s.to) end = s.to;
+        if (!read_bytes(v, o, first, n, &room, &part)) break;
+        *found = base + find_bit(part, *found - base, end - base, bit);
+        if (*found < end) break;
+        step *= 2;
+    }
+    buf_deinit(&room);
+    return !v->missed;
+}
+
+static void bits_bitpos(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    struct span s;
+    int64_t bit, found;
+
+    if (!bytes_to_i64(a->v[2], &bit)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return;
+    }
+    if (bit < 0 || bit > 1) {
+        reply_error(out, "ERR The bit argument must be 1 or 0.");
+        return;
+    }
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (o.type == OBJECT_NONE) {
+        reply_i64(out, bit ? -1 : 0);
+        return;
+    }
+    if (!parse_span(a->v + 3, a->count - 3, content_size(&o), &s, out)) return;
+    if (!search(v, &o, s, bit, &found)) return;
+    /* Behind a string without an end that was asked for, there are zeros. */
+    bool zeros_follow = !bit && a->count < 5 && s.from < s.to;
+    reply_i64(out, found < s.to || zeros_follow ? found : -1);
+}
+
+/* ---- BITOP ---- */
+
+enum bitop {
+    BITOP_AND,
+    BITOP_OR,
+    BITOP_XOR,
+    BITOP_NOT,
+    BITOP_DIFF,
+    BITOP_DIFF1,
+    BITOP_ANDOR,
+    BITOP_ONE
+};
+static const char *const bitop_names[] = {"AND",  "OR",    "XOR",   "NOT",
+                                          "DIFF", "DIFF1", "ANDOR", "ONE"};
+#define BITOPS (sizeof bitop_names / sizeof *bitop_names)
+
+/* Of sources that were read so far: `all` is the first one combined with the others, `more` what
+ * the others have between them (DIFF, DIFF1, ANDOR) or what was there twice (ONE). All are filled
+ * up with zeros to the same size, a multiple of 8. */
+struct folding {
+    struct buf all, more, source;
+    size_t size; /* of the longest source */
+};
+
+#define FOLD_BYTES_PER_NS 4
+
+static void fill_up(struct buf *b, size_t size)
+{
+    if (b->size >= size) return;
+    memset(buf_reserve(b, size - b->size), 0, size - b->size);
+    b->size = size;
+}
+
+static void fold(struct folding *f, enum bitop op)
+{
+    size_t size = (f->size + 7) / 8 * 8, n = size / 8;
+    fill_up(&f->all, size), fill_up(&f->more, size), fill_up(&f->source, size);
+    uint64_t *all = (void *)f->all.data, *more = (void *)f->more.data;
+    const uint64_t *source = (const void *)f->source.data;
+    switch (op) {
+    case BITOP_AND:
+        for (size_t i = 0; i < n; i++) all[i] &= source[i];
+        break;
+    case BITOP_OR:
+        for (size_t i = 0; i < n; i++) all[i] |= source[i];
+        break;
+    case BITOP_XOR:
+        for (size_t i = 0; i < n; i++) all[i] ^= source[i];
+        break;
+    case BITOP_ONE:
+        for (size_t i = 0; i < n; i++) more[i] |= all[i] & source[i], all[i] |= source[i];
+        break;
+    default:
+        for (size_t i = 0; i < n; i++) more[i] |= source[i];
+    }
+}
+
+static void fold_end(struct folding *f, enum bitop op)
+{
+    size_t n = (f->size + 7) / 8;
+    fill_up(&f->all, n * 8), fill_up(&f->more, n * 8);
+    uint64_t *all = (void *)f->all.data;
+    const uint64_t *more = (const void *)f->more.data;
+    if (op == BITOP_NOT)
+        for (size_t i = 0; i < n; i++) all[i] = ~all[i];
+    else if (op == BITOP_DIFF || op == BITOP_ONE)
+        for (size_t i = 0; i < n; i++) all[i] &= ~more[i];
+    else if (op == BITOP_DIFF1)
+        for (size_t i = 0; i < n; i++) all[i] = ~all[i] & more[i];
+    else if (op == BITOP_ANDOR)
+        for (size_t i = 0; i < n; i++) all[i] &= more[i];
+}
+
+/* False: the view missed, or an error is written. */
+static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, struct folding *f,
+                     struct reply *out)
+{
+    for (uint32_t i = 3; i < a->count; i++) {
+        struct object o;
+        struct buf *into = i == 3 ? &f->all : &f->source;
+        if (object_get_typed(v, a->v[i], OBJECT_STRING, &o, out) == OBJECT_MISSED) return false;
+        size_t size = content_size(&o);
+        buf_clear(into);
+        if (!content_read(v, &o, 0, size, into)) return false;
+        if (size > f->size) f->size = size;
+        if (i == 3) continue;
+        /* A short source costs as much as the longest one, because it is filled up with zeros. */
+        if (!view_work(v, f->size / FOLD_BYTES_PER_NS)) return false;
+        fold(f, op);
+    }
+    fold_end(f, op);
+    return true;
+}
+
+static void combine(struct view *v, const struct cmd_args *a, enum bitop op, struct reply *out)
+{
+    struct folding f = {0};
+    struct object target;
+    if (fold_all(v, a, op, &f, out) && object_get(v, a->v[2], &target) == OBJECT_OK) {
+        if (f.size)
+            content_put(v, &target, bytes_of(f.all.data, f.size), -1);
+        else
+            object_delete(v, &target);
+        reply_i64(out, (int64_t)f.size);
+    }
+    buf_deinit(&f.all), buf_deinit(&f.more), buf_deinit(&f.source);
+}
+
+static void bits_bitop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    unsigned op = 0;
+    while (op < BITOPS && !bytes_equal_nocase(a->v[1], bitop_names[op])) op++;
+    if (op == BITOPS)
+        reply_error(out, ERR_SYNTAX);
+    else if (op == BITOP_NOT && a->count != 4)
+        reply_error(out, "ERR BITOP NOT must be called with a single source key.");
+    else if (op >= BITOP_DIFF && op <= BITOP_ANDOR && a->count < 5)
+        reply_errorf(out, "ERR BITOP %s must be called with at least two source keys.",
+                     bitop_names[op]);
+    else
+        combine(v, a, op, out);
+}
+
+/* ---- rows ---- */
+
+#define BITS(name, arity, flags, first, last, fn, since, complexity, summary, syntax)              \
+    {                                                                                              \
+        name, NULL, arity, flags, first, last, 1, CMD_SPREAD_NONE, fn, "bitmap", since,            \
+            complexity, summary, syntax                                                            \
+    }
+
+const struct command bits_commands[] = {
+    BITS("bitcount", -2, CMD_READONLY, 1, 1, bits_bitcount, "2.6.0",
+         "O(N) where N is the length of the range", "Count the bits that are set in a string",
+         "key [start end [BYTE | BIT]]"),
+    BITS("bitfield", -2, CMD_WRITE | CMD_DENYOOM, 1, 1, bitfield_command, "3.2.0",
+         "O(1) for each operation",
+         "Read and change integers of any width within a string, as many as are named",
+         "key [GET encoding offset] [SET encoding offset value] "
+         "[INCRBY encoding offset increment] [OVERFLOW <WRAP | SAT | FAIL>]"),
+    BITS("bitfield_ro", -2, CMD_READONLY | CMD_FAST, 1, 1, bitfield_ro_command, "6.0.0",
+         "O(1) for each operation",
+         "Read integers of any width within a string, as many as are named",
+         "key [GET encoding offset]"),
+    BITS("bitop", -4, CMD_WRITE | CMD_DENYOOM, 2, -1, bits_bitop, "2.6.0",
+         "O(N) where N is the length of all strings together",
+         "Combine the bits of several strings, and store what comes out",
+         "<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]"),
+    BITS("bitpos", -3, CMD_READONLY, 1, 1, bits_bitpos, "2.8.7",
+         "O(N) where N is the length of what is looked through",
+         "Find the first bit that is set, or that is not", "key bit [start [end [BYTE | BIT]]]"),
+    BITS("getbit", 3, CMD_READONLY | CMD_FAST, 1, 1, bits_getbit, "2.2.0", "O(1)",
+         "Get one bit of a string", "key offset"),
+    BITS("setbit", 4, CMD_WRITE | CMD_DENYOOM, 1, 1, bits_setbit, "2.2.0", "O(1)",
+         "Set or clear one bit of a string, and return what it was", "key offset value"),
+};
+const size_t bits_command_count = sizeof bits_commands / sizeof *bits_commands;

@@ -1,0 +1,301 @@
+#include "redis/types/dump.h"
+
+#include "rdb/format.h"
+#include "redis/encoding/collection.h"
+#include "redis/encoding/string_value.h"
+#include "redis/encoding/fields.h"
+#include "redis/types/stream_dump.h"
+#include "redis/command/tables.h"
+#include "redis/encoding/zset.h"
+
+/* ---- values ---- */
+
+struct putting {
+    struct buf *out;
+    struct dump_part *part;
+    size_t end; /* of `out`: then the part has enough */
+};
+
+static bool put_string(struct view *v, const struct object *o, struct buf *out)
+{
+    struct buf room = {0};
+    struct bytes value;
+    bool found = content_whole(v, o, &room, &value);
+    if (found) rdb_put_string(out, value);
+    buf_deinit(&room);
+    return found;
+}
+
+/* ---- hashes ---- */
+
+struct putting_fields {
+    struct view *view;
+    const struct object *o;
+    struct putting to;
+    int64_t first_ms; /* when the first field expires; 0: none does */
+    uint64_t place;
+    bool begun;
+};
+
+/* When the first of those that are there expires, or 0. */
+static int64_t first_expiry(struct view *v, const struct object *o)
+{
+    struct collection c;
+    struct elements_place p;
+    uint8_t now[8];
+    if (!o->maps) return 0;
+    be64_put(now, (uint64_t)v->now_ms);
+    collection_of(v, o, &c);
+    bool found = elements_from(&c.map[1], bytes_of(now, sizeof now), &p);
+    int64_t ms = found ? (int64_t)be64_get(p.key.data) : 0;
+    collection_end(&c);
+    return ms;
+}
+
+/* Fields of one place come together: a part ends between places, and the next begins there. */
+static bool put_field(void *ctx, struct bytes name, struct bytes value)
+{
+    struct putting_fields *f = ctx;
+    struct buf *out = f->to.out;
+    uint64_t place = fields_place(f->o, name);
+    int64_t expire_ms = -1;
+    if (f->begun && out->size >= f->to.end && place != f->place) {
+        f->to.part->next = place + 1;
+        return false;
+    }
+    f->begun = true;
+    f->place = place;
+    if (f->first_ms) {
+        (void)fields_expiry(f->view, f->o, name, &expire_ms);
+        rdb_put_length(out, expire_ms < 0 ? 0 : (uint64_t)(expire_ms - f->first_ms) + 1);
+    }
+    rdb_put_string(out, name);
+    rdb_put_string(out, value);
+    return true;
+}
+
+static bool put_hash(struct view *v, const struct object *o, const struct putting *to)
+{
+    uint64_t count, from = to->part->from;
+    struct putting_fields f = {.view = v, .o = o, .to = *to, .first_ms = first_expiry(v, o)};
+    if (!fields_count(v, o, &count)) return false;
+    if (!from && count) {
+        buf_u8(to->out, f.first_ms ? RDB_HASH_TIMES : RDB_HASH);
+        if (f.first_ms) buf_u64(to->out, (uint64_t)f.first_ms);
+        rdb_put_length(to->out, count);
+    }
+    return fields_each(v, o, from ? from - 1 : 0, put_field, &f);
+}
+
+/* ---- what lies in maps ---- */
+
+static void put_item(const struct object *o, const struct elements_place *p, struct buf *out)
+{
+    uint64_t bits;
+    struct zset_entry e;
+    if (o->type == OBJECT_LIST) {
+        rdb_put_string(out, p->value);
+    } else if (o->type == OBJECT_SET) {
+        rdb_put_string(out, collection_member(p->key));
+    } else {
+        e = zset_at(p);
+        memcpy(&bits, &e.score, sizeof bits);
+        rdb_put_string(out, e.member);
+        buf_u64(out, bits);
+    }
+}
+
+/* Item after item, in the order of the first map. */
+static bool put_items(struct view *v, const struct object *o, struct putting *to)
+{
+    struct collection c;
+    struct elements_place p;
+    collection_of(v, o, &c);
+    struct elements *e = &c.map[0];
+    uint64_t rank = to->part->from;
+    bool more = rank < e->count && elements_at(e, rank, &p);
+    for (; more && to->out->size < to->end; more = elements_next(e, &p), rank++)
+        put_item(o, &p, to->out);
+    if (rank < e->count) to->part->next = rank;
+    collection_end(&c);
+    return !v->missed;
+}
+
+bool dump_put(struct view *v, const struct object *o, struct dump_part *part, struct buf *out)
+{
+    static const uint8_t type[OBJECT_TYPES] = {[OBJECT_STRING] = RDB_STRING,
+                                               [OBJECT_LIST] = RDB_LIST,
+                                               [OBJECT_SET] = RDB_SET,
+                                               [OBJECT_ZSET] = RDB_ZSET};
+    struct putting to = {out, part,
+                         part->most < SIZE_MAX - out->size ? out->size + part->most : SIZE_MAX};
+    part->next = 0;
+    if (o->type == OBJECT_HASH) return put_hash(v, o, &to);
+    if (o->type == OBJECT_STREAM) return stream_dump(v, o, part, to.end, out);
+    if (!part->from) {
+        buf_u8(out, type[o->type]);
+        if (o->type != OBJECT_STRING) rdb_put_length(out, o->count);
+    }
+    return o->type == OBJECT_STRING ? put_string(v, o, out) : put_items(v, o, &to);
+}
+
+void dump_put_footer(struct buf *out)
+{
+    bool times = out->data[0] == RDB_HASH_TIMES;
+    buf_u16(out, times ? RDB_VERSION_TIMES : RDB_VERSION);
+    buf_u64(out, rdb_crc64(0, buf_bytes(out)));
+}
+
+/* ---- commands ---- */
+
+/* DUMP key */
+static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    struct buf payload = {0};
+    struct dump_part all = {.most = v->memory_max};
+    if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
+    if (o.type == OBJECT_NONE) return reply_nil(out);
+    bool read = dump_put(v, &o, &all, &payload);
+    if (read && all.next) {
+        view_refuse(v, VIEW_MEMORY);
+    } else if (read) {
+        if (payload.size) dump_put_footer(&payload);
+        payload.size ? reply_bulk(out, buf_bytes(&payload)) : reply_nil(out);
+    }
+    buf_deinit(&payload);
+}
+
+struct restoring {
+    struct bytes payload;
+    int64_t ttl;
+    bool replace, absolute;
+};
+
+/* IDLETIME and FREQ are about which keys to forget first: none is. */
+static bool parse_hint(struct bytes word, struct bytes value, struct reply *out)
+{
+    int64_t v;
+    bool idle = bytes_equal_nocase(word, "idletime");
+    if (!bytes_to_i64(value, &v)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (v >= 0 && (idle || v <= 255)) return true;
+    reply_error(out, idle ? "ERR Invalid IDLETIME value, must be >= 0"
+                          : "ERR Invalid FREQ value, must be >= 0 and <= 255");
+    return false;
+}
+
+/* As Redis: one of the two hints only, and what has no value is an unknown word. */
+static bool parse_restore(const struct cmd_args *a, struct restoring *r, struct reply *out)
+{
+    bool hinted = false;
+    *r = (struct restoring){.payload = a->v[3]};
+    for (uint32_t i = 4; i < a->count; i++) {
+        struct bytes word = a->v[i];
+        bool hint = bytes_equal_nocase(word, "idletime") || bytes_equal_nocase(word, "freq");
+        if (bytes_equal_nocase(word, "replace")) {
+            r->replace = true;
+        } else if (bytes_equal_nocase(word, "absttl")) {
+            r->absolute = true;
+        } else if (hint && i + 1 < a->count && !hinted) {
+            if (!parse_hint(word, a->v[++i], out)) return false;
+            hinted = true;
+        } else {
+            return reply_error(out, ERR_SYNTAX), false;
+        }
+    }
+    return true;
+}
+
+/* The commands that a value is made by, and no other. */
+static const struct command *maker(const struct cmd_args *a)
+{
+    static const char *const verb[] = {"set",  "rpush",  "sadd",   "zadd",   "hset",
+                                       "xadd", "xsetid", "xgroup", "xclaim", "hpexpireat"};
+    for (size_t i = 0; i < sizeof verb / sizeof *verb; i++)
+        if (bytes_equal_nocase(a->v[0], verb[i])) return command_find(a, NULL);
+    return NULL;
+}
+
+/* One command, its key put in. False: missed, or refused. */
+static bool make(struct view *v, struct bytes key, struct bytes command, struct buf *words)
+{
+    struct buf said = {0};
+    struct reader r = reader_of(command);
+    struct cmd_args a = {0};
+    while (reader_left(&r)) (void)reader_blob(&r), a.count++;
+    if (r.bad || a.count < 3) return false;
+    buf_clear(words);
+    a.v = (struct bytes *)(void *)buf_reserve(words, a.count * sizeof *a.v);
+    r = reader_of(command);
+    for (uint32_t i = 0; i < a.count; i++) a.v[i] = reader_blob(&r);
+    const struct command *c = maker(&a);
+    if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
+    a.v[c->first] = key;
+    c->fn(v, &a, &(struct reply){&said, 2});
+    bool good = !v->missed && said.size && said.data[0] != '-';
+    buf_deinit(&said);
+    return good;
+}
+
+static bool make_all(struct view *v, struct bytes key, struct bytes commands)
+{
+    struct buf words = {0};
+    struct reader r = reader_of(commands);
+    bool good = true;
+    while (good && reader_left(&r)) good = make(v, key, reader_blob(&r), &words);
+    buf_deinit(&words);
+    return good && !r.bad;
+}
+
+static void restore(struct view *v, const struct restoring *r, struct object *o, struct reply *out)
+{
+    struct view_mark mark = view_mark(v);
+    struct bytes key = o->key, commands = bytes_of(r->payload.data + 1, r->payload.size - 1);
+    int64_t expire_ms = !r->ttl ? -1 : r->absolute ? r->ttl : v->now_ms + r->ttl;
+    object_delete(v, o);
+    if (expire_ms < 0 || expire_ms >= v->now_ms) {
+        bool made = make_all(v, key, commands);
+        if (v->missed) return;
+        if (!made) {
+            view_rewind(v, mark);
+            return reply_error(out, "ERR Bad data format");
+        }
+        if (object_get(v, key, o) != OBJECT_OK) return;
+        if (expire_ms >= 0 && o->type != OBJECT_NONE) object_set_expiry(v, o, expire_ms);
+    }
+    reply_ok(out);
+}
+
+/* RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
+static void cmd_restore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct restoring r;
+    struct object o;
+    if (!parse_restore(a, &r, out) || object_get(v, a->v[1], &o) != OBJECT_OK) return;
+    if (o.type != OBJECT_NONE && !r.replace)
+        return reply_error(out, "BUSYKEY Target key name already exists.");
+    if (!bytes_to_i64(a->v[2], &r.ttl)) return reply_error(out, ERR_NOT_INTEGER);
+    if (r.ttl < 0) return reply_error(out, "ERR Invalid TTL value, must be >= 0");
+    if (!r.absolute && r.ttl > INT64_MAX - v->now_ms)
+        return reply_errorf(out, ERR_EXPIRE, "restore");
+    switch (r.payload.size ? r.payload.data[0] : RESTORE_E_SUM) {
+    case RESTORE_COMMANDS: return restore(v, &r, &o, out);
+    case RESTORE_E_FORMAT: return reply_error(out, "ERR Bad data format");
+    case RESTORE_E_PROCESS:
+        return reply_error(out, "TRYAGAIN the process that reads payloads does not answer");
+    default: return reply_error(out, "ERR DUMP payload version or checksum are wrong");
+    }
+}
+
+const struct command dump_commands[] = {
+    {"dump", NULL, 2, CMD_READONLY, .first = 1, .last = 1, .step = 1, .group = "generic",
+     .fn = cmd_dump, .since = "2.6.0", .complexity = "O(N) where N is the size of the value",
+     .summary = "Returns the value in Redis's dump format, for RESTORE", .syntax = "key"},
+    {"restore", NULL, -4, CMD_WRITE | CMD_DENYOOM | CMD_NOSCRIPT, .first = 1, .last = 1, .step = 1,
+     .group = "generic", .fn = cmd_restore, .since = "2.6.0",
+     .complexity = "O(N log N) where N is the size of the value",
+     .summary = "Makes a key of what DUMP gave, here or by Redis or Valkey",
+     .syntax = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+     .kind = CMD_IS_RESTORE},
+};
+const size_t dump_command_count = sizeof dump_commands / sizeof *dump_commands;

@@ -1,0 +1,370 @@
+/* Fields of hashes that expire: HEXPIRE and its family (Redis 7.4), HGETEX and HSETEX (8.0). How
+ * they are stored: redis/encoding/fields.h. */
+#include "base/assert.h"
+#include "redis/encoding/fields.h"
+#include "redis/command/tables.h"
+
+enum condition { ALWAYS, ONLY_NONE, ONLY_SOME, GREATER, LESS };
+
+struct expiry { /* as a command gives it */
+    const char *command;
+    int64_t unit_ms;
+    bool absolute;
+};
+
+struct fields_named {
+    const struct bytes *v;
+    uint32_t count;
+};
+
+/* ---- arguments ---- */
+
+/* FIELDS numfields field [field ...], from argument `at` to the end; each of `step` words. */
+static bool parse_fields(const struct cmd_args *a, uint32_t at, uint32_t step,
+                         const char *not_count, struct fields_named *f, struct reply *out)
+{
+    int64_t n;
+    if (at + 1 >= a->count || !bytes_equal_nocase(a->v[at], "fields"))
+        reply_error(out, "ERR Mandatory argument FIELDS is missing or not at the right position");
+    else if (!bytes_to_i64(a->v[at + 1], &n) || n < 1)
+        reply_error(out, not_count);
+    else if (n > a->count || (uint64_t)n * step != a->count - at - 2)
+        reply_error(out, "ERR The `numfields` parameter must match the number of arguments");
+    else {
+        *f = (struct fields_named){a->v + at + 2, (uint32_t)n};
+        for (uint32_t i = 0; i < f->count * step; i += step)
+            if (f->v[i].size > COMMAND_KEY_MAX)
+                return reply_error(out, "ERR field is longer than the limit of 64 KiB"), false;
+        return true;
+    }
+    return false;
+}
+
+#define NOT_COUNT_WRITE "ERR Parameter `numFields` should be greater than 0"
+#define NOT_COUNT_READ  "ERR Number of fields must be a positive integer"
+
+static bool parse_time(struct view *v, struct bytes text, const struct expiry *x, int64_t *ms,
+                       struct reply *out)
+{
+    int64_t base = x->absolute ? 0 : v->now_ms;
+    if (!bytes_to_i64(text, ms)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (*ms < 0) return reply_error(out, "ERR invalid expire time, must be >= 0"), false;
+    if (*ms > INT64_MAX / x->unit_ms || *ms * x->unit_ms > INT64_MAX - base)
+        return reply_errorf(out, ERR_EXPIRE, x->command), false;
+    *ms = *ms * x->unit_ms + base;
+    return true;
+}
+
+/* ---- HEXPIRE ---- */
+
+static bool parse_condition(struct bytes word, enum condition *c)
+{
+    static const char *const name[] = {"", "nx", "xx", "gt", "lt"};
+    for (*c = ONLY_NONE; *c <= LESS; ++*c)
+        if (bytes_equal_nocase(word, name[*c])) return true;
+    *c = ALWAYS;
+    return false;
+}
+
+static bool holds(enum condition c, int64_t was_ms, int64_t ms)
+{
+    switch (c) {
+    case ONLY_NONE: return was_ms < 0;
+    case ONLY_SOME: return was_ms >= 0;
+    case GREATER: return was_ms >= 0 && ms > was_ms; /* never is later than any time */
+    case LESS: return was_ms < 0 || ms < was_ms;
+    default: return true;
+    }
+}
+
+/* Of a field that is there: its time is set, or, if that is over, it goes. */
+static void expire_field(struct fields_edit *e, struct bytes name, int64_t ms)
+{
+    struct bytes old;
+    if (ms >= 0 && ms <= e->v->now_ms)
+        (void)fields_delete(e, name, &old);
+    else
+        fields_expire(e, name, ms);
+}
+
+/* key time [NX|XX|GT|LT] FIELDS n field ... -> of each: -2 no such field, 0 the condition does not
+ * hold, 1 set, 2 its time was over: deleted */
+static void expire(struct view *v, const struct cmd_args *a, const struct expiry *x,
+                   struct reply *out)
+{
+    struct object o;
+    struct fields_edit e;
+    struct fields_named f;
+    enum condition condition;
+    int64_t ms;
+    if (!parse_time(v, a->v[2], x, &ms, out)) return;
+    bool conditional = parse_condition(a->v[3], &condition);
+    if (!parse_fields(a, conditional ? 4 : 3, 1, NOT_COUNT_WRITE, &f, out)) return;
+    if (!fields_open(v, a->v[1], &o, out)) return;
+    reply_array(out, f.count);
+    fields_begin(&e, v, &o);
+    for (uint32_t i = 0; i < f.count && !v->missed; i++) {
+        int64_t was_ms;
+        struct bytes value;
+        if (fields_edit_get(&e, f.v[i], &value, &was_ms) != VIEW_FOUND) {
+            reply_i64(out, -2);
+        } else if (!holds(condition, was_ms, ms)) {
+            reply_i64(out, 0);
+        } else {
+            expire_field(&e, f.v[i], ms);
+            reply_i64(out, ms <= v->now_ms ? 2 : 1);
+        }
+    }
+    fields_end(&e);
+}
+
+static void cmd_hexpire(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    expire(v, a, &(struct expiry){"hexpire", 1000, false}, out);
+}
+
+static void cmd_hpexpire(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    expire(v, a, &(struct expiry){"hpexpire", 1, false}, out);
+}
+
+static void cmd_hexpireat(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    expire(v, a, &(struct expiry){"hexpireat", 1000, true}, out);
+}
+
+static void cmd_hpexpireat(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    expire(v, a, &(struct expiry){"hpexpireat", 1, true}, out);
+}
+
+/* HPERSIST key FIELDS n field ... -> -2 no such field, -1 it does not expire, 1 it did */
+static void cmd_hpersist(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    struct fields_edit e;
+    struct fields_named f;
+    if (!parse_fields(a, 2, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
+        return;
+    reply_array(out, f.count);
+    fields_begin(&e, v, &o);
+    for (uint32_t i = 0; i < f.count && !v->missed; i++) {
+        int64_t was_ms;
+        struct bytes value;
+        bool there = fields_edit_get(&e, f.v[i], &value, &was_ms) == VIEW_FOUND;
+        if (there && was_ms >= 0) fields_expire(&e, f.v[i], -1);
+        reply_i64(out, !there ? -2 : was_ms >= 0 ? 1 : -1);
+    }
+    fields_end(&e);
+}
+
+/* ---- HTTL ---- */
+
+/* key FIELDS n field ... -> of each: -2 no such field, -1 it does not expire, else when, counted
+ * from base_ms, rounded up */
+static void ttl(struct view *v, const struct cmd_args *a, int64_t unit_ms, int64_t base_ms,
+                struct reply *out)
+{
+    struct object o;
+    struct fields_named f;
+    if (!parse_fields(a, 2, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
+        return;
+    reply_array(out, f.count);
+    for (uint32_t i = 0; i < f.count && !v->missed; i++) {
+        int64_t ms;
+        bool there = fields_expiry(v, &o, f.v[i], &ms) == VIEW_FOUND;
+        reply_i64(out, !there ? -2 : ms < 0 ? -1 : (ms - base_ms + unit_ms - 1) / unit_ms);
+    }
+}
+
+static void cmd_httl(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    ttl(v, a, 1000, v->now_ms, out);
+}
+
+static void cmd_hpttl(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    ttl(v, a, 1, v->now_ms, out);
+}
+
+static void cmd_hexpiretime(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    ttl(v, a, 1000, 0, out);
+}
+
+static void cmd_hpexpiretime(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    ttl(v, a, 1, 0, out);
+}
+
+/* ---- HGETEX and HSETEX ---- */
+
+enum keeping { DEFAULT, SET, KEEP }; /* KEEP: PERSIST of HGETEX, KEEPTTL of HSETEX */
+
+struct options {
+    const char *command, *keep, *only_one;
+    enum keeping keeping;
+    int64_t ms;
+    bool none, all; /* FNX, FXX */
+};
+
+/* Takes the option at *at. False: answered, or it is none. */
+static bool take_option(struct view *v, const struct cmd_args *a, uint32_t *at, struct options *o,
+                        struct reply *out)
+{
+    static const struct {
+        const char *word;
+        struct expiry x;
+    } times[] = {{"ex", {NULL, 1000, false}},
+                 {"px", {NULL, 1, false}},
+                 {"exat", {NULL, 1000, true}},
+                 {"pxat", {NULL, 1, true}}};
+    struct bytes word = a->v[*at];
+    bool keep = bytes_equal_nocase(word, o->keep);
+    size_t i = 0;
+    while (i < 4 && !bytes_equal_nocase(word, times[i].word)) i++;
+    if (!keep && i == 4)
+        return reply_errorf(out, "ERR unknown argument: %.*s",
+                            (int)(word.size < 128 ? word.size : 128), (const char *)word.data),
+               false;
+    if (o->keeping != DEFAULT) return reply_error(out, o->only_one), false;
+    o->keeping = keep ? KEEP : SET;
+    ++*at;
+    if (keep) return true;
+    struct expiry x = times[i].x;
+    x.command = o->command;
+    if (*at == a->count) return reply_error(out, ERR_SYNTAX), false;
+    return parse_time(v, a->v[(*at)++], &x, &o->ms, out);
+}
+
+/* HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field ... -> the values */
+static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    struct fields_edit e;
+    struct fields_named f;
+    struct options x = {"hgetex",
+                        "persist",
+                        "ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified",
+                        DEFAULT,
+                        -1,
+                        false,
+                        false};
+    uint32_t at = 2;
+    while (at < a->count && !bytes_equal_nocase(a->v[at], "fields"))
+        if (!take_option(v, a, &at, &x, out)) return;
+    if (!parse_fields(a, at, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
+        return;
+    reply_array(out, f.count);
+    fields_begin(&e, v, &o);
+    for (uint32_t i = 0; i < f.count && !v->missed; i++) {
+        struct bytes value;
+        int64_t was_ms;
+        if (fields_edit_get(&e, f.v[i], &value, &was_ms) != VIEW_FOUND) {
+            reply_nil(out);
+            continue;
+        }
+        reply_bulk(out, value);
+        if (x.keeping != DEFAULT) expire_field(&e, f.v[i], x.ms);
+    }
+    fields_end(&e);
+}
+
+/* Are none of the fields there (or all)? */
+static bool presence_holds(struct view *v, const struct object *o, const struct options *x,
+                           const struct fields_named *f)
+{
+    struct bytes value;
+    for (uint32_t i = 0; i < f->count && (x->none || x->all); i++) {
+        bool there = fields_get(v, o, f->v[2 * i], &value) == VIEW_FOUND;
+        if (there ? x->none : x->all) return false;
+    }
+    return true;
+}
+
+/* HSETEX key [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value ... -> 1: set */
+static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    struct fields_edit e;
+    struct fields_named f;
+    struct options x = {"hsetex",
+                        "keepttl",
+                        "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
+                        DEFAULT,
+                        -1,
+                        false,
+                        false};
+    uint32_t at = 2;
+    while (at < a->count && !bytes_equal_nocase(a->v[at], "fields")) {
+        bool none = bytes_equal_nocase(a->v[at], "fnx"), all = bytes_equal_nocase(a->v[at], "fxx");
+        if ((none || all) && (x.none || x.all))
+            return reply_error(out, "ERR Only one of FXX or FNX arguments can be specified");
+        x.none |= none;
+        x.all |= all;
+        if (none || all)
+            at++;
+        else if (!take_option(v, a, &at, &x, out))
+            return;
+    }
+    if (!parse_fields(a, at, 2, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
+        return;
+    bool set = presence_holds(v, &o, &x, &f);
+    if (v->missed) return;
+    fields_begin(&e, v, &o);
+    for (uint32_t i = 0; set && i < f.count && !v->missed; i++) {
+        struct bytes old, name = f.v[2 * i];
+        int64_t was_ms;
+        bool there = fields_edit_get(&e, name, &old, &was_ms) == VIEW_FOUND;
+        fields_put(&e, name, f.v[2 * i + 1], there);
+        if (x.keeping != KEEP) expire_field(&e, name, x.ms);
+    }
+    fields_end(&e);
+    reply_i64(out, set);
+}
+
+/* ---- rows ---- */
+
+#define KEY  .first = 1, .last = 1, .step = 1, .group = "hash"
+#define EACH "O(N) where N is the number of fields named"
+
+const struct command fields_ttl_commands[] = {
+    {"hexpire", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hexpire,
+     .since = "7.4.0", .complexity = EACH, .summary = "Has fields expire after some seconds",
+     .syntax = "key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
+    {"hexpireat", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hexpireat,
+     .since = "7.4.0", .complexity = EACH, .summary = "Has fields expire at a second of Unix time",
+     .syntax = "key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
+    {"hexpiretime", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hexpiretime, .since = "7.4.0",
+     .complexity = EACH, .summary = "Tells the second of Unix time at which fields expire",
+     .syntax = "key FIELDS numfields field [field ...]"},
+    {"hgetex", NULL, -5, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_hgetex, .since = "8.0.0",
+     .complexity = EACH, .summary = "Returns the values of fields, and changes when they expire",
+     .syntax = "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT "
+               "unix-time-milliseconds|PERSIST] FIELDS numfields field [field ...]"},
+    {"hpersist", NULL, -5, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_hpersist, .since = "7.4.0",
+     .complexity = EACH, .summary = "Has fields expire no more",
+     .syntax = "key FIELDS numfields field [field ...]"},
+    {"hpexpire", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hpexpire,
+     .since = "7.4.0", .complexity = EACH, .summary = "Has fields expire after some milliseconds",
+     .syntax = "key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
+    {"hpexpireat", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hpexpireat,
+     .since = "7.4.0", .complexity = EACH,
+     .summary = "Has fields expire at a millisecond of Unix time",
+     .syntax = "key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]"},
+    {"hpexpiretime", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hpexpiretime,
+     .since = "7.4.0", .complexity = EACH,
+     .summary = "Tells the millisecond of Unix time at which fields expire",
+     .syntax = "key FIELDS numfields field [field ...]"},
+    {"hpttl", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_hpttl, .since = "7.4.0",
+     .complexity = EACH, .summary = "Tells in how many milliseconds fields expire",
+     .syntax = "key FIELDS numfields field [field ...]"},
+    {"hsetex", NULL, -6, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_hsetex,
+     .since = "8.0.0", .complexity = EACH, .summary = "Sets fields, and when they expire",
+     .syntax = "key [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT "
+               "unix-time-milliseconds|KEEPTTL] FIELDS numfields field value [field value ...]"},
+    {"httl", NULL, -5, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_httl, .since = "7.4.0",
+     .complexity = EACH, .summary = "Tells in how many seconds fields expire",
+     .syntax = "key FIELDS numfields field [field ...]"},
+};
+const size_t fields_ttl_command_count = sizeof fields_ttl_commands / sizeof *fields_ttl_commands;

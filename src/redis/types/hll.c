@@ -1,0 +1,397 @@
+/* HyperLogLog: about how many different things were seen, in at most 12 KiB. The value is a string
+ * in Redis's own format, so that what one has counted the other counts on:
+ *
+ *   "HYLL", encoding:1 (0 dense, 1 sparse), 0:3, count:8 little-endian, registers
+ *
+ * `count` is the last answer, and its highest bit says that it is no longer true. There are 16384
+ * registers of 6 bits. Dense: one behind the other, each from the lowest free bit on. Sparse: runs,
+ *
+ *   00nnnnnn            n+1 zeros
+ *   01nnnnnn nnnnnnnn   n+1 zeros, high byte first
+ *   1vvvvvnn            n+1 times v+1
+ *
+ * which together are 16384 registers, or the value is corrupt. A sparse one becomes dense when a
+ * register exceeds 32 or it grows beyond 3000 bytes, and stays so.
+ *
+ * An element's hash chooses a register by its low 14 bits; the register keeps the longest run of
+ * zeros that the rest began with, and 1. The estimate is that of O. Ertl, "New cardinality
+ * estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284), algorithm 6. */
+#include "redis/encoding/string_value.h"
+#include "redis/command/tables.h"
+
+#include <math.h>
+
+#define REGISTERS      16384
+#define INDEX_BITS     14
+#define RANK_MAX       51 /* 64 - INDEX_BITS + 1 */
+#define HEAD           16
+#define DENSE_SIZE     (HEAD + REGISTERS * 6 / 8)
+#define SPARSE_MAX     3000
+#define SPARSE_TOP     32 /* the highest register that a run can have */
+#define ERR_NOT_HLL    "WRONGTYPE Key is not a valid HyperLogLog string value."
+#define ERR_HLL_BROKEN "INVALIDOBJ Corrupted HLL object detected"
+
+struct hll {
+    uint8_t reg[REGISTERS];
+    bool dense; /* one that it was read from is */
+};
+
+/* ---- hashing ---- */
+
+/* MurmurHash64A (A. Appleby, public domain), with the seed that Redis uses. */
+static uint64_t murmur(struct bytes s)
+{
+    const uint64_t m = 0xc6a4a7935bd1e995u;
+    uint64_t h = 0xadc83b19u ^ s.size * m, word;
+    for (; s.size >= 8; s.data += 8, s.size -= 8) {
+        memcpy(&word, s.data, 8);
+        word *= m;
+        word ^= word >> 47;
+        h = (h ^ word * m) * m;
+    }
+    if (s.size) {
+        word = 0;
+        memcpy(&word, s.data, s.size);
+        h = (h ^ word) * m;
+    }
+    h = (h ^ h >> 47) * m;
+    return h ^ h >> 47;
+}
+
+static uint32_t place_of(struct bytes element, uint8_t *rank)
+{
+    uint64_t h = murmur(element);
+    /* A bit beyond the last ends the run. */
+    *rank = (uint8_t)(1 + __builtin_ctzll(h >> INDEX_BITS | (uint64_t)1 << (RANK_MAX - 1)));
+    return h % REGISTERS;
+}
+
+/* ---- registers ---- */
+
+static void raise(uint8_t *reg, uint8_t rank)
+{
+    if (*reg < rank) *reg = rank;
+}
+
+static void add_dense(struct hll *h, const uint8_t *p)
+{
+    for (uint32_t i = 0; i < REGISTERS; i += 4, p += 3) {
+        uint32_t four = p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16;
+        for (uint32_t k = 0; k < 4; k++) raise(&h->reg[i + k], four >> 6 * k & 63);
+    }
+}
+
+/* False: the runs are not as many as the registers. */
+static bool add_sparse(struct hll *h, struct bytes runs)
+{
+    struct reader r = reader_of(runs);
+    uint32_t at = 0;
+    while (reader_left(&r)) {
+        uint8_t code = reader_u8(&r), value = 0;
+        uint32_t run = (code & 63) + 1u;
+        if (code & 0x80)
+            run = (code & 3) + 1u, value = (code >> 2 & 31) + 1;
+        else if (code & 0x40)
+            run = ((uint32_t)(code & 63) << 8 | reader_u8(&r)) + 1;
+        if (r.bad || run > REGISTERS - at) return false;
+        for (uint32_t end = at + run; value && at < end; at++) raise(&h->reg[at], value);
+        if (!value) at += run;
+    }
+    return at == REGISTERS;
+}
+
+/* How many registers from `at` on are the same. */
+static uint32_t run_length(const uint8_t *reg, uint32_t at)
+{
+    uint32_t end = at + 1;
+    uint64_t word;
+    while (end < REGISTERS && reg[end] == reg[at]) {
+        end++;
+        while (!reg[at] && end + 8 <= REGISTERS && (memcpy(&word, reg + end, 8), word == 0))
+            end += 8;
+    }
+    return end - at;
+}
+
+/* False: they do not fit, and `out` has a part of them. */
+static bool put_sparse(struct buf *out, const uint8_t *reg)
+{
+    for (uint32_t at = 0, run; at < REGISTERS && out->size <= SPARSE_MAX; at += run) {
+        run = run_length(reg, at);
+        if (reg[at] > SPARSE_TOP) return false;
+        if (reg[at]) {
+            if (run > 4) run = 4;
+            buf_u8(out, (uint8_t)(0x80 | (reg[at] - 1) << 2 | (run - 1)));
+        } else {
+            if (run > 64) buf_u8(out, (uint8_t)(0x40 | (run - 1) >> 8));
+            buf_u8(out, (uint8_t)(run - 1));
+        }
+    }
+    return out->size <= SPARSE_MAX;
+}
+
+static void put_dense(struct buf *out, const uint8_t *reg)
+{
+    uint8_t *p = buf_reserve(out, REGISTERS * 6 / 8);
+    for (uint32_t i = 0; i < REGISTERS; i += 4, p += 3) {
+        uint32_t four = reg[i] | (uint32_t)reg[i + 1] << 6 | (uint32_t)reg[i + 2] << 12 |
+                        (uint32_t)reg[i + 3] << 18;
+        p[0] = (uint8_t)four, p[1] = (uint8_t)(four >> 8), p[2] = (uint8_t)(four >> 16);
+    }
+    out->size += REGISTERS * 6 / 8;
+}
+
+/* ---- the value ---- */
+
+static void put_head(struct buf *out, bool dense, bool counted)
+{
+    uint8_t head[HEAD] = {'H', 'Y', 'L', 'L', !dense};
+    if (!counted) head[HEAD - 1] = 0x80;
+    buf_clear(out);
+    buf_append(out, head, HEAD);
+}
+
+/* `counted`: it is empty, as the head then says. */
+static void store(struct view *v, const struct object *was, const struct hll *h, bool counted)
+{
+    struct buf value = {0};
+    put_head(&value, h->dense, counted);
+    if (h->dense || !put_sparse(&value, h->reg)) {
+        put_head(&value, true, counted);
+        put_dense(&value, h->reg);
+    }
+    object_put_string(v, was, buf_bytes(&value), was->expire_ms);
+    buf_deinit(&value);
+}
+
+/* The key if it is there and such a value, or not there at all. False: missed, or the error is
+ * written. */
+static bool look_up(struct view *v, struct bytes key, struct object *o, struct reply *out)
+{
+    if (object_get_typed(v, key, OBJECT_STRING, o, out) == OBJECT_MISSED) return false;
+    const uint8_t *p = o->string.data;
+    if (o->type == OBJECT_NONE || (o->string.size >= HEAD && memcmp(p, "HYLL", 4) == 0 &&
+                                   (p[4] ? p[4] == 1 : o->string.size == DENSE_SIZE)))
+        return true;
+    reply_error(out, ERR_NOT_HLL);
+    return false;
+}
+
+static bool is_dense(const struct object *o)
+{
+    return o->type == OBJECT_STRING && o->string.data[4] == 0;
+}
+
+/* Raises the registers to those of the value. False: it is corrupt, and the error is written. */
+static bool add_value(struct hll *h, const struct object *o, struct reply *out)
+{
+    if (o->type == OBJECT_NONE) return true;
+    struct bytes registers = bytes_of(o->string.data + HEAD, o->string.size - HEAD);
+    if (is_dense(o)) {
+        h->dense = true;
+        add_dense(h, registers.data);
+    } else if (!add_sparse(h, registers)) {
+        reply_error(out, ERR_HLL_BROKEN);
+        return false;
+    }
+    return true;
+}
+
+/* ---- the estimate ---- */
+
+static double sigma(double x)
+{
+    double sum = x, before, weight = 1;
+    if (x == 1) return INFINITY;
+    do {
+        x *= x;
+        before = sum;
+        sum += x * weight;
+        weight += weight;
+    } while (sum != before);
+    return sum;
+}
+
+static double tau(double x)
+{
+    double sum = 1 - x, before, weight = 1;
+    if (x == 0 || x == 1) return 0;
+    do {
+        x = sqrt(x);
+        before = sum;
+        weight *= 0.5;
+        sum -= (1 - x) * (1 - x) * weight;
+    } while (sum != before);
+    return sum / 3;
+}
+
+static int64_t estimate(const struct hll *h)
+{
+    const double m = REGISTERS, alpha = 0.721347520444481703680; /* 1 / (2 ln 2) */
+    uint32_t with[64] = {0};
+    for (uint32_t i = 0; i < REGISTERS; i++) with[h->reg[i] & 63]++;
+    double z = m * tau((m - with[RANK_MAX]) / m);
+    for (int rank = RANK_MAX - 1; rank >= 1; rank--) z = (z + with[rank]) * 0.5;
+    z += m * sigma(with[0] / m);
+    return llround(alpha * m * m / z);
+}
+
+/* ---- commands ---- */
+
+/* Would an element change the dense value? */
+static bool raises_dense(const struct object *o, struct bytes element)
+{
+    uint8_t rank;
+    uint32_t bit = place_of(element, &rank) * 6;
+    const uint8_t *p = o->string.data + HEAD + bit / 8;
+    uint32_t two = p[0] | (bit % 8 > 2 ? (uint32_t)p[1] << 8 : 0);
+    return (two >> bit % 8 & 63) < rank;
+}
+
+static void hll_pfadd(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    struct hll h;
+    uint32_t i = 2;
+
+    if (!look_up(v, a->v[1], &o, out)) return;
+    bool dense = is_dense(&o), is_new = o.type == OBJECT_NONE, raised = false;
+    while (dense && i < a->count && !raises_dense(&o, a->v[i])) i++;
+    if (i == a->count && !is_new) {
+        reply_i64(out, 0);
+        return;
+    }
+    memset(&h, 0, sizeof h);
+    if (!add_value(&h, &o, out)) return;
+    for (; i < a->count; i++) {
+        uint8_t rank, *reg = &h.reg[place_of(a->v[i], &rank)];
+        raised |= *reg < rank;
+        raise(reg, rank);
+    }
+    if (raised || is_new) store(v, &o, &h, !raised);
+    reply_i64(out, raised || is_new);
+}
+
+/* The last answer, while it is true. */
+static bool is_counted(const struct object *o, int64_t *count)
+{
+    uint64_t n = 0;
+    for (int i = 0; i < 8; i++) n |= (uint64_t)o->string.data[8 + i] << 8 * i;
+    *count = (int64_t)n;
+    return *count >= 0;
+}
+
+static void hll_pfcount(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct hll h = {0};
+    int64_t count = 0;
+    for (uint32_t i = 1; i < a->count; i++) {
+        struct object o;
+        if (!look_up(v, a->v[i], &o, out)) return;
+        if (a->count == 2 && (o.type == OBJECT_NONE || is_counted(&o, &count))) {
+            reply_i64(out, count);
+            return;
+        }
+        if (!add_value(&h, &o, out)) return;
+    }
+    reply_i64(out, estimate(&h));
+}
+
+static void hll_pfmerge(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct hll h = {0};
+    struct object o;
+    for (uint32_t i = 1; i < a->count; i++)
+        if (!look_up(v, a->v[i], &o, out) || !add_value(&h, &o, out)) return;
+    if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
+    store(v, &o, &h, false);
+    reply_ok(out);
+}
+
+static void reply_registers(const struct hll *h, struct reply *out)
+{
+    reply_array(out, REGISTERS);
+    for (uint32_t i = 0; i < REGISTERS; i++) reply_i64(out, h->reg[i]);
+}
+
+/* The runs of a sparse value in words: "Z:14932 v:3,1 z:9". */
+static void reply_runs(const struct hll *h, struct reply *out)
+{
+    struct buf text = {0};
+    for (uint32_t at = 0, run; at < REGISTERS; at += run) {
+        run = run_length(h->reg, at);
+        if (h->reg[at] && run > 4) run = 4;
+        if (at) buf_u8(&text, ' ');
+        if (h->reg[at])
+            buf_printf(&text, "v:%u,%u", h->reg[at], run);
+        else
+            buf_printf(&text, "%c:%u", run > 64 ? 'Z' : 'z', run);
+    }
+    reply_bulk(out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct bytes what = a->v[1];
+    bool registers = bytes_equal_nocase(what, "getreg"),
+         dense = bytes_equal_nocase(what, "todense");
+    struct object o;
+    struct hll h = {0};
+
+    if (!look_up(v, a->v[2], &o, out)) return;
+    if (o.type == OBJECT_NONE) {
+        reply_error(out, "ERR The specified key does not exist");
+        return;
+    }
+    if (bytes_equal_nocase(what, "encoding")) {
+        reply_simple(out, is_dense(&o) ? "dense" : "sparse");
+        return;
+    }
+    if (!registers && !dense && !bytes_equal_nocase(what, "decode")) {
+        reply_errorf(out, "ERR Unknown PFDEBUG subcommand '%.*s'",
+                     (int)(what.size < 128 ? what.size : 128), (const char *)what.data);
+        return;
+    }
+    if (!add_value(&h, &o, out)) return;
+    bool was_dense = h.dense;
+    if (!registers && !dense) {
+        if (was_dense)
+            reply_error(out, "ERR HLL encoding is not sparse");
+        else
+            reply_runs(&h, out);
+        return;
+    }
+    h.dense = true;
+    if (!was_dense) store(v, &o, &h, false);
+    if (registers)
+        reply_registers(&h, out);
+    else
+        reply_i64(out, !was_dense);
+}
+
+/* ---- rows ---- */
+
+#define HLL(name, arity, flags, first, last, fn, since, complexity, summary, syntax)               \
+    {                                                                                              \
+        name, NULL, arity, flags, first, last, 1, CMD_SPREAD_NONE, fn, "hyperloglog", since,       \
+            complexity, summary, syntax                                                            \
+    }
+
+const struct command hll_commands[] = {
+    HLL("pfadd", -2, CMD_WRITE | CMD_DENYOOM | CMD_FAST, 1, 1, hll_pfadd, "2.8.9",
+        "O(1) for each element",
+        "Count elements in a HyperLogLog; 1 if its estimate may have changed",
+        "key [element [element ...]]"),
+    HLL("pfcount", -2, CMD_READONLY | CMD_PAUSED, 1, -1, hll_pfcount, "2.8.9",
+        "O(N) where N is the number of keys",
+        "About how many different elements HyperLogLogs have counted, all together",
+        "key [key ...]"),
+    HLL("pfdebug", 3, CMD_WRITE | CMD_DENYOOM | CMD_ADMIN, 2, 2, hll_pfdebug, "2.8.9", "O(1)",
+        "Look into a HyperLogLog", "<GETREG | DECODE | ENCODING | TODENSE> key"),
+    HLL("pfmerge", -2, CMD_WRITE | CMD_DENYOOM, 1, -1, hll_pfmerge, "2.8.9",
+        "O(N) where N is the number of keys",
+        "Make a HyperLogLog that has counted what any of them has",
+        "destkey [sourcekey [sourcekey ...]]"),
+};
+const size_t hll_command_count = sizeof hll_commands / sizeof *hll_commands;

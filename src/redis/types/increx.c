@@ -1,0 +1,157 @@
+/* INCREX, a counter with bounds and a time to live, such as a rate limiter wants. What would leave
+ * the bounds is not added, and nothing changes; with SATURATE the value stops at the bound. */
+#include "redis/types/increx.h"
+#include "redis/types/set_options.h"
+
+#include <float.h>
+#include <math.h>
+
+#define ALLOWED                                                                                    \
+    (SET_TIMES | SET_PERSIST | SET_ENX | SET_BYINT | SET_BYFLOAT | SET_LBOUND | SET_UBOUND |       \
+     SET_SATURATE | SET_ONCE)
+#define ERR_BOUNDS "ERR LBOUND can't be greater than UBOUND"
+
+struct whole {
+    int64_t by, lower, upper;
+};
+struct broken {
+    long double by, lower, upper;
+};
+
+static bool parse_whole(struct bytes text, const char *name, int64_t *n, struct reply *out)
+{
+    if (!text.data || bytes_to_i64(text, n)) return true;
+    reply_errorf(out, "ERR %s is not an integer or out of range", name);
+    return false;
+}
+
+static bool parse_broken(struct bytes text, const char *name, long double *n, struct reply *out)
+{
+    if (!text.data || bytes_to_double(text, n)) return true;
+    reply_errorf(out, "ERR %s is not a valid float", name);
+    return false;
+}
+
+/* ---- what is written ---- */
+
+/* With the time to live that the options leave it. */
+static void put(struct view *v, const struct object *o, const struct set_options *opt,
+                int64_t given_ms, struct bytes text)
+{
+    bool keeps =
+        !(opt->given & (SET_TIMES | SET_PERSIST)) || (opt->given & SET_ENX && o->expire_ms >= 0);
+    object_put_string(v, o, text, keeps ? o->expire_ms : given_ms);
+}
+
+static void add_whole(struct view *v, const struct object *o, const struct set_options *opt,
+                      const struct whole *n, int64_t expire_ms, struct reply *out)
+{
+    char text[REPLY_I64_MAX];
+    int64_t old = 0, by;
+    if (o->type != OBJECT_NONE && !bytes_to_i64(o->string, &old)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return;
+    }
+    __int128 sum = (__int128)old + n->by;
+    bool within = sum >= n->lower && sum <= n->upper;
+    if (!within) sum = !(opt->given & SET_SATURATE) ? old : sum < n->lower ? n->lower : n->upper;
+    if (__builtin_sub_overflow((int64_t)sum, old, &by)) {
+        reply_error(out, "ERR applied increment would overflow");
+        return;
+    }
+    if (within || opt->given & SET_SATURATE)
+        put(v, o, opt, expire_ms, bytes_of(text, reply_format_i64(text, (int64_t)sum)));
+    reply_array(out, 2);
+    reply_i64(out, (int64_t)sum);
+    reply_i64(out, by);
+}
+
+static void reply_broken(struct reply *out, long double n)
+{
+    char text[REPLY_HUMAN_MAX];
+    if (out->version == 2)
+        reply_bulk(out, bytes_of(text, reply_format_human(text, n)));
+    else
+        reply_double(out, n);
+}
+
+static void add_broken(struct view *v, const struct object *o, const struct set_options *opt,
+                       const struct broken *n, int64_t expire_ms, struct reply *out)
+{
+    char text[REPLY_HUMAN_MAX];
+    long double old = 0, by = n->by;
+    if (o->type != OBJECT_NONE && !bytes_to_double(o->string, &old)) {
+        reply_error(out, ERR_NOT_FLOAT);
+        return;
+    }
+    if (!isfinite(old)) {
+        reply_error(out, "ERR value cannot be Infinity or NaN");
+        return;
+    }
+    long double sum = old + by;
+    bool within = sum >= n->lower && sum <= n->upper;
+    if (!within) {
+        sum = !(opt->given & SET_SATURATE) ? old : sum < n->lower ? n->lower : n->upper;
+        by = sum - old;
+    }
+    if (!isfinite(by)) {
+        reply_error(out, "ERR increment would produce NaN or Infinity");
+        return;
+    }
+    if (within || opt->given & SET_SATURATE)
+        put(v, o, opt, expire_ms, bytes_of(text, reply_format_human(text, sum)));
+    reply_array(out, 2);
+    reply_broken(out, sum);
+    reply_broken(out, by);
+}
+
+/* ---- the command ---- */
+
+/* False: the error is written. */
+static bool parse_numbers(const struct set_options *opt, struct whole *w, struct broken *b,
+                          struct reply *out)
+{
+    *w = (struct whole){1, INT64_MIN, INT64_MAX};
+    *b = (struct broken){1, -LDBL_MAX, LDBL_MAX};
+    if (!(opt->given & SET_BYFLOAT)) {
+        if (!parse_whole(opt->by, "Increment", &w->by, out) ||
+            !parse_whole(opt->lower, "LBOUND", &w->lower, out) ||
+            !parse_whole(opt->upper, "UBOUND", &w->upper, out))
+            return false;
+        if (w->lower > w->upper) reply_error(out, ERR_BOUNDS);
+        return w->lower <= w->upper;
+    }
+    if (!parse_broken(opt->by, "Increment", &b->by, out) ||
+        !parse_broken(opt->lower, "LBOUND", &b->lower, out) ||
+        !parse_broken(opt->upper, "UBOUND", &b->upper, out))
+        return false;
+    bool infinite = !isfinite(b->by) || !isfinite(b->lower) || !isfinite(b->upper);
+    if (infinite)
+        reply_errorf(out, "ERR BYFLOAT %s cannot be Infinity or NaN",
+                     isfinite(b->by) ? "bound" : "increment");
+    else if (b->lower > b->upper)
+        reply_error(out, ERR_BOUNDS);
+    return !infinite && b->lower <= b->upper;
+}
+
+void increx_command(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct set_options opt;
+    struct whole w;
+    struct broken b;
+    struct object o;
+    int64_t expire_ms = -1;
+
+    if (!set_options_parse(a, 2, ALLOWED, &opt, out)) return;
+    if (opt.given & SET_ENX && !(opt.given & SET_TIMES)) {
+        reply_error(out, "ERR ENX flag requires an expiration");
+        return;
+    }
+    if ((opt.given & SET_TIMES) && !set_options_expiry(v, &opt, "increx", &expire_ms, out)) return;
+    if (!parse_numbers(&opt, &w, &b, out)) return;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (opt.given & SET_BYFLOAT)
+        add_broken(v, &o, &opt, &b, expire_ms, out);
+    else
+        add_whole(v, &o, &opt, &w, expire_ms, out);
+}

@@ -1,0 +1,599 @@
+/* Lists: sequences of items in one counted map (redis/encoding/counted_map.h), so that both ends, any place and
+ * the length cost a few short rows.
+ *
+ * Commands that may wait for an item answer at once: with an item if there is one, else as if their
+ * time were over. */
+#include "redis/command/args.h"
+#include "redis/encoding/collection.h"
+#include "redis/command/tables.h"
+
+static bool list_get(struct view *v, struct bytes key, struct collection *c, struct reply *out)
+{
+    return collection_get(v, key, OBJECT_LIST, c, out);
+}
+
+/* LEFT or RIGHT. */
+static bool parse_side(struct bytes word, bool *left)
+{
+    *left = bytes_equal_nocase(word, "left");
+    return *left || bytes_equal_nocase(word, "right");
+}
+
+/* ---- pushing ---- */
+
+static bool push(struct elements *e, bool left, struct bytes item)
+{
+    struct elements_place p;
+    (void)elements_at(e, left ? 0 : e->count, &p);
+    return elements_insert(e, &p, (struct bytes){0}, item);
+}
+
+static void push_all(struct view *v, const struct cmd_args *a, bool left, bool there,
+                     struct reply *out)
+{
+    struct collection c;
+    struct elements *e = &c.map[0];
+    struct elements_place end;
+    bool ok = true;
+    if (!list_get(v, a->v[1], &c, out)) return;
+    if (!left) (void)elements_at(e, e->count, &end);
+    if (!there || e->count)
+        for (uint32_t i = 2; i < a->count && ok; i++)
+            ok = left ? push(e, true, a->v[i])
+                      : elements_append(e, &end, (struct bytes){0}, a->v[i]);
+    reply_i64(out, (int64_t)c.map[0].count);
+    collection_end(&c);
+}
+
+static void cmd_lpush(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    push_all(v, a, true, false, out);
+}
+
+static void cmd_rpush(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    push_all(v, a, false, false, out);
+}
+
+static void cmd_lpushx(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    push_all(v, a, true, true, out);
+}
+
+static void cmd_rpushx(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    push_all(v, a, false, true, out);
+}
+
+/* ---- popping ---- */
+
+/* Answers with an array of up to `count` items from one end, and removes them. */
+static void pop_some(struct elements *e, bool left, uint64_t count, struct reply *out)
+{
+    struct elements_place p;
+    if (count > e->count) count = e->count;
+    reply_array(out, count);
+    bool more = count && elements_at(e, left ? 0 : e->count - 1, &p);
+    for (uint64_t n = 0; more; more = left ? elements_next(e, &p) : elements_previous(e, &p)) {
+        reply_bulk(out, p.value);
+        if (++n == count) break;
+    }
+    if (!e->rows->view->missed) (void)elements_remove(e, left ? 0 : e->count - count, count);
+}
+
+/* Answers with the item at one end, and removes it. */
+static void pop_one(struct elements *e, bool left, struct reply *out)
+{
+    struct elements_place p;
+    uint64_t rank = left ? 0 : e->count - 1;
+    if (!elements_at(e, rank, &p)) return;
+    reply_bulk(out, p.value);
+    (void)elements_remove(e, rank, 1);
+}
+
+static void pop(struct view *v, const struct cmd_args *a, bool left, struct reply *out)
+{
+    struct collection c;
+    int64_t count = 1;
+    if (a->count > 3)
+        return reply_errorf(out, "ERR wrong number of arguments for '%s' command",
+                            left ? "lpop" : "rpop");
+    if (a->count == 3 && (!bytes_to_i64(a->v[2], &count) || count < 0))
+        return reply_error(out, "ERR value is out of range, must be positive");
+    if (!list_get(v, a->v[1], &c, out)) return;
+    if (c.map[0].count == 0)
+        a->count == 3 ? reply_nil_array(out) : reply_nil(out);
+    else if (a->count == 3)
+        pop_some(&c.map[0], left, (uint64_t)count, out);
+    else
+        pop_one(&c.map[0], left, out);
+    collection_end(&c);
+}
+
+/* LPOP key [count] */
+static void cmd_lpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    pop(v, a, true, out);
+}
+
+static void cmd_rpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    pop(v, a, false, out);
+}
+
+/* The first of n keys that has items. False: answered or missed; there is nothing to end. */
+static bool first_list(struct view *v, const struct bytes *keys, uint32_t n, struct collection *c,
+                       struct reply *out)
+{
+    for (uint32_t i = 0; i < n; i++) {
+        if (!list_get(v, keys[i], c, out)) return false;
+        if (c->map[0].count) return true;
+        collection_end(c);
+    }
+    reply_nil_array(out);
+    return false;
+}
+
+/* [timeout] numkeys key [key ...] <LEFT|RIGHT> [COUNT count]; the keys' number is argument `at`. */
+static void mpop(struct view *v, const struct cmd_args *a, uint32_t at, struct reply *out)
+{
+    static const char *const sides[2] = {"left", "right"};
+    struct collection c;
+    struct args_mpop m;
+    if (!args_parse_mpop(a, at, sides, &m, out)) return;
+    if (!first_list(v, m.keys, m.key_count, &c, out)) return;
+    reply_array(out, 2);
+    reply_bulk(out, c.o.key);
+    pop_some(&c.map[0], !m.second, m.count, out);
+    collection_end(&c);
+}
+
+static void cmd_lmpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    mpop(v, a, 1, out);
+}
+
+static void cmd_blmpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    mpop(v, a, 2, out);
+}
+
+/* BLPOP key [key ...] timeout */
+static void bpop(struct view *v, const struct cmd_args *a, bool left, struct reply *out)
+{
+    struct collection c;
+    if (!args_check_timeout(a->v[a->count - 1], out)) return;
+    if (!first_list(v, a->v + 1, a->count - 2, &c, out)) return;
+    reply_array(out, 2);
+    reply_bulk(out, c.o.key);
+    pop_one(&c.map[0], left, out);
+    collection_end(&c);
+}
+
+static void cmd_blpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    bpop(v, a, true, out);
+}
+
+static void cmd_brpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    bpop(v, a, false, out);
+}
+
+/* ---- moving ---- */
+
+static void move(struct view *v, const struct cmd_args *a, bool from_left, bool to_left, bool waits,
+                 struct reply *out)
+{
+    struct collection c, d;
+    struct elements_place p;
+    struct elements *e = &c.map[0];
+    struct bytes from = a->v[1], to = a->v[2];
+    if (waits && !args_check_timeout(a->v[a->count - 1], out)) return;
+    if (!list_get(v, from, &c, out)) return;
+    if (e->count == 0) {
+        waits ? reply_nil_array(out) : reply_nil(out);
+        return collection_end(&c);
+    }
+    if (!list_get(v, to, &d, out)) return collection_end(&c);
+    uint64_t rank = from_left ? 0 : e->count - 1;
+    if (elements_at(e, rank, &p)) {
+        struct buf item = buf_copy(p.value);
+        (void)elements_remove(e, rank, 1);
+        if (bytes_equal(from, to)) {
+            (void)push(e, to_left, buf_bytes(&item));
+        } else {
+            (void)push(&d.map[0], to_left, buf_bytes(&item));
+        }
+        if (!v->missed) reply_bulk(out, buf_bytes(&item));
+        buf_deinit(&item);
+    }
+    collection_end(&c);
+    collection_end(&d);
+}
+
+/* LMOVE source destination LEFT|RIGHT LEFT|RIGHT; BLMOVE the same, and a time. */
+static void cmd_lmove(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    bool from_left, to_left;
+    if (!parse_side(a->v[3], &from_left) || !parse_side(a->v[4], &to_left))
+        return reply_error(out, ERR_SYNTAX);
+    move(v, a, from_left, to_left, a->count == 6, out);
+}
+
+struct many {
+    bool from_left, to_left, exactly, one_by_one;
+    int64_t count;
+};
+
+static bool parse_many(const struct cmd_args *a, struct many *m, struct reply *out)
+{
+    *m = (struct many){.count = 1};
+    bool sound = parse_side(a->v[3], &m->from_left) && parse_side(a->v[4], &m->to_left);
+    if (sound && a->count == 5) return true;
+    if (!sound || a->count != 8) return reply_error(out, ERR_SYNTAX), false;
+    m->exactly = bytes_equal_nocase(a->v[5], "exactly");
+    m->one_by_one = bytes_equal_nocase(a->v[7], "obo");
+    if (!(m->exactly || bytes_equal_nocase(a->v[5], "count")) ||
+        !(m->one_by_one || bytes_equal_nocase(a->v[7], "bulk")))
+        return reply_error(out, ERR_SYNTAX), false;
+    if (bytes_to_i64(a->v[6], &m->count) && m->count > 0) return true;
+    return reply_error(out, "ERR count should be greater than 0"), false;
+}
+
+/* All leave before any comes, also where both lists are one. The reply has them as they stand in
+ * the end. */
+static void move_many(struct elements *from, struct elements *to, const struct many *m,
+                      struct reply *out)
+{
+    uint64_t count = (uint64_t)m->count < from->count ? (uint64_t)m->count : from->count;
+    uint64_t first = m->from_left ? 0 : from->count - count;
+    bool turned = m->one_by_one && m->from_left == m->to_left;
+    struct elements_place p;
+    struct buf items = {0};
+    reply_array(out, count);
+    bool ok = elements_at(from, turned ? first + count - 1 : first, &p);
+    for (uint64_t n = count; ok;
+         ok = turned ? elements_previous(from, &p) : elements_next(from, &p)) {
+        reply_bulk(out, p.value);
+        buf_blob(&items, p.value);
+        if (--n == 0) break;
+    }
+    ok = ok && elements_remove(from, first, count);
+    uint64_t rank = m->to_left ? 0 : to->count;
+    for (struct reader r = reader_of(buf_bytes(&items)); ok && reader_left(&r); rank++) {
+        (void)elements_at(to, rank, &p);
+        ok = elements_insert(to, &p, (struct bytes){0}, reader_blob(&r));
+    }
+    buf_deinit(&items);
+}
+
+/* LMOVEM source destination LEFT|RIGHT LEFT|RIGHT [COUNT|EXACTLY count OBO|BULK] */
+static void cmd_lmovem(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c, d;
+    struct many m;
+    if (!parse_many(a, &m, out) || !list_get(v, a->v[1], &c, out)) return;
+    if (c.map[0].count < (m.exactly ? (uint64_t)m.count : 1)) {
+        reply_nil_array(out);
+        return collection_end(&c);
+    }
+    if (!list_get(v, a->v[2], &d, out)) return collection_end(&c);
+    move_many(&c.map[0], bytes_equal(a->v[1], a->v[2]) ? &c.map[0] : &d.map[0], &m, out);
+    collection_end(&c);
+    collection_end(&d);
+}
+
+static void cmd_rpoplpush(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    move(v, a, false, true, a->count == 4, out);
+}
+
+/* ---- reading ---- */
+
+static void cmd_llen(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, a->v[1], OBJECT_LIST, &o, out) == OBJECT_OK)
+        reply_i64(out, (int64_t)o.count);
+}
+
+/* From the end if it is negative. False: there is none. */
+static bool rank_of(const struct elements *e, int64_t index, uint64_t *rank)
+{
+    if (index < 0) index += (int64_t)e->count;
+    *rank = (uint64_t)index;
+    return index >= 0 && *rank < e->count;
+}
+
+/* LINDEX key index */
+static void cmd_lindex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    int64_t index;
+    uint64_t rank;
+    if (!list_get(v, a->v[1], &c, out)) return;
+    if (c.map[0].count && !bytes_to_i64(a->v[2], &index))
+        reply_error(out, ERR_NOT_INTEGER);
+    else if (c.map[0].count && rank_of(&c.map[0], index, &rank))
+        elements_at(&c.map[0], rank, &p) ? reply_bulk(out, p.value) : (void)0;
+    else
+        reply_nil(out);
+    collection_end(&c);
+}
+
+/* LRANGE key start stop */
+static void cmd_lrange(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    struct args_range r;
+    if (!args_parse_range(a->v + 2, &r, out) || !list_get(v, a->v[1], &c, out)) return;
+    struct elements *e = &c.map[0];
+    args_cut_range(&r, e->count);
+    reply_array(out, r.count);
+    bool more = r.count && elements_at(e, r.from, &p);
+    for (uint64_t n = r.count; more; more = elements_next(e, &p)) {
+        reply_bulk(out, p.value);
+        if (--n == 0) break;
+    }
+    collection_end(&c);
+}
+
+struct lpos {
+    int64_t rank, count, most;
+    bool counted;
+};
+
+static bool parse_lpos(const struct cmd_args *a, struct lpos *l, struct reply *out)
+{
+    *l = (struct lpos){.rank = 1, .count = 1};
+    for (uint32_t i = 3; i < a->count; i += 2) {
+        struct bytes word = a->v[i];
+        if (i + 1 == a->count) return reply_error(out, ERR_SYNTAX), false;
+        if (bytes_equal_nocase(word, "rank")) {
+            if (!bytes_to_i64(a->v[i + 1], &l->rank))
+                return reply_error(out, ERR_NOT_INTEGER), false;
+            if (l->rank == 0)
+                return reply_error(out,
+                                   "ERR RANK can't be zero: use 1 to start from the first "
+                                   "match, 2 from the second ... or use negative to start from "
+                                   "the end of the list"),
+                       false;
+            if (l->rank == INT64_MIN)
+                return reply_error(out, "ERR value is out of range, value must between "
+                                        "-9223372036854775807 and 9223372036854775807"),
+                       false;
+        } else if (bytes_equal_nocase(word, "count")) {
+            l->counted = true;
+            if (!bytes_to_i64(a->v[i + 1], &l->count) || l->count < 0)
+                return reply_error(out, "ERR COUNT can't be negative"), false;
+        } else if (bytes_equal_nocase(word, "maxlen")) {
+            if (!bytes_to_i64(a->v[i + 1], &l->most) || l->most < 0)
+                return reply_error(out, "ERR MAXLEN can't be negative"), false;
+        } else {
+            return reply_error(out, ERR_SYNTAX), false;
+        }
+    }
+    return true;
+}
+
+/* LPOS key element [RANK rank] [COUNT count] [MAXLEN length] */
+static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    struct lpos l;
+    struct buf found = {0};
+    struct reply places = {&found, out->version};
+    enum { PLACE_BYTES = 12 }; /* of one position in the reply, roughly */
+    uint64_t looked = 0, matches = 0, count = 0;
+
+    if (!parse_lpos(a, &l, out) || !list_get(v, a->v[1], &c, out)) return;
+    struct elements *e = &c.map[0];
+    bool back = l.rank < 0;
+    uint64_t skip = (uint64_t)(back ? -l.rank : l.rank) - 1;
+    bool more = e->count && elements_at(e, back ? e->count - 1 : 0, &p);
+    for (; more; more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
+        if (l.most && looked++ == (uint64_t)l.most) break;
+        if (!bytes_equal(p.value, a->v[2]) || matches++ < skip) continue;
+        if (!view_allocates(v, PLACE_BYTES)) break;
+        reply_i64(&places, (int64_t)p.rank);
+        if (++count == (uint64_t)l.count) break;
+    }
+    if (l.counted)
+        reply_array(out, count);
+    else if (!count)
+        reply_nil(out);
+    reply_append_part(out, &found);
+    buf_deinit(&found);
+    collection_end(&c);
+}
+
+/* ---- changing ---- */
+
+/* LSET key index element */
+static void cmd_lset(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    int64_t index;
+    uint64_t rank;
+    if (!list_get(v, a->v[1], &c, out)) return;
+    if (c.map[0].count == 0)
+        reply_error(out, ERR_NO_KEY);
+    else if (!bytes_to_i64(a->v[2], &index))
+        reply_error(out, ERR_NOT_INTEGER);
+    else if (!rank_of(&c.map[0], index, &rank))
+        reply_error(out, ERR_OUT_OF_RANGE);
+    else if (elements_at(&c.map[0], rank, &p) && elements_replace(&c.map[0], &p, a->v[3]))
+        reply_ok(out);
+    collection_end(&c);
+}
+
+/* The first item that equals `item`, from p on, which is a place (or, false, none). */
+static bool find(struct elements *e, bool more, struct elements_place *p, struct bytes item,
+                 bool back)
+{
+    while (more && !bytes_equal(p->value, item))
+        more = back ? elements_previous(e, p) : elements_next(e, p);
+    return more;
+}
+
+/* LINSERT key BEFORE|AFTER pivot element */
+static void cmd_linsert(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    bool after = bytes_equal_nocase(a->v[2], "after");
+    if (!after && !bytes_equal_nocase(a->v[2], "before")) return reply_error(out, ERR_SYNTAX);
+    if (!list_get(v, a->v[1], &c, out)) return;
+    struct elements *e = &c.map[0];
+    if (e->count == 0) {
+        reply_i64(out, 0);
+    } else if (!find(e, elements_at(e, 0, &p), &p, a->v[3], false)) {
+        reply_i64(out, -1);
+    } else {
+        if (after) (void)elements_at(e, p.rank + 1, &p);
+        (void)elements_insert(e, &p, (struct bytes){0}, a->v[4]);
+        reply_i64(out, (int64_t)e->count);
+    }
+    collection_end(&c);
+}
+
+/* LREM key count element: |count| of them (0: all), from the end if it is negative */
+static void cmd_lrem(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    int64_t count;
+    if (!bytes_to_i64(a->v[2], &count)) return reply_error(out, ERR_NOT_INTEGER);
+    if (count == INT64_MIN)
+        return reply_error(out, "ERR value is out of range, value must between "
+                                "-9223372036854775807 and 9223372036854775807");
+    if (!list_get(v, a->v[1], &c, out)) return;
+    struct elements *e = &c.map[0];
+    bool back = count < 0;
+    uint64_t most = count == 0 ? UINT64_MAX : (uint64_t)(back ? -count : count), removed = 0;
+    bool more = e->count && elements_at(e, back ? e->count - 1 : 0, &p);
+    while (removed < most && find(e, more, &p, a->v[3], back)) {
+        uint64_t rank = p.rank;
+        if (!elements_remove(e, rank, 1)) break;
+        removed++;
+        more = back ? rank && elements_at(e, rank - 1, &p) : elements_at(e, rank, &p);
+    }
+    reply_i64(out, (int64_t)removed);
+    collection_end(&c);
+}
+
+/* LTRIM key start stop */
+static void cmd_ltrim(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct args_range r;
+    if (!args_parse_range(a->v + 2, &r, out) || !list_get(v, a->v[1], &c, out)) return;
+    struct elements *e = &c.map[0];
+    args_cut_range(&r, e->count);
+    if (c.was.type) events_note(v, EVENT_WROTE, a->v[1]);
+    if (r.count == 0) {
+        object_delete(v, &c.was);
+    } else if (elements_remove(e, r.from + r.count, e->count - r.from - r.count)) {
+        (void)elements_remove(e, 0, r.from);
+    }
+    reply_ok(out);
+    collection_end(&c);
+}
+
+/* ---- rows ---- */
+
+#define KEY .first = 1, .last = 1, .step = 1, .group = "list"
+
+const struct command lists_commands[] = {
+    {"blmove", NULL, 6, CMD_WRITE | CMD_NOSCRIPT | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
+     .group = "list", .fn = cmd_lmove, .awaits = 'l', .timeout = -1, .since = "6.2.0",
+     .complexity = "O(log N)", .summary = "LMOVE; waits for an item",
+     .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout"},
+    {"blmpop", NULL, -5, CMD_WRITE | CMD_NUMKEYS, .first = 2, .step = 1, .group = "list",
+     .fn = cmd_blmpop, .awaits = 'l', .timeout = 1, .since = "7.0.0",
+     .complexity = "O(N + M) where N is the number of keys and M of items",
+     .summary = "LMPOP; waits for an item",
+     .syntax = "timeout numkeys key [key ...] <LEFT|RIGHT> [COUNT count]"},
+    {"blpop", NULL, -3, CMD_WRITE | CMD_NOSCRIPT, .first = 1, .last = -2, .step = 1,
+     .group = "list", .fn = cmd_blpop, .awaits = 'l', .timeout = -1, .since = "2.0.0",
+     .complexity = "O(N) where N is the number of keys",
+     .summary = "Removes the first item of the first list that has any; waits for one",
+     .syntax = "key [key ...] timeout"},
+    {"brpop", NULL, -3, CMD_WRITE | CMD_NOSCRIPT, .first = 1, .last = -2, .step = 1,
+     .group = "list", .fn = cmd_brpop, .awaits = 'l', .timeout = -1, .since = "2.0.0",
+     .complexity = "O(N) where N is the number of keys",
+     .summary = "Removes the last item of the first list that has any; waits for one",
+     .syntax = "key [key ...] timeout"},
+    {"brpoplpush", NULL, 4, CMD_WRITE | CMD_NOSCRIPT | CMD_DENYOOM, .first = 1, .last = 2,
+     .step = 1, .group = "list", .fn = cmd_rpoplpush, .awaits = 'l', .timeout = -1,
+     .since = "2.2.0", .complexity = "O(log N)", .summary = "RPOPLPUSH; waits for an item",
+     .syntax = "source destination timeout"},
+    {"lindex", NULL, 3, CMD_READONLY, KEY, .fn = cmd_lindex, .since = "1.0.0",
+     .complexity = "O(log N)", .summary = "Returns an item by its place", .syntax = "key index"},
+    {"linsert", NULL, 5, CMD_WRITE | CMD_DENYOOM, KEY, .fn = cmd_linsert, .since = "2.2.0",
+     .complexity = "O(N) where N is the number of items before the pivot",
+     .summary = "Inserts an item before or after another",
+     .syntax = "key <BEFORE|AFTER> pivot element"},
+    {"llen", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_llen, .since = "1.0.0",
+     .complexity = "O(1)", .summary = "Returns the number of items", .syntax = "key"},
+    {"lmove", NULL, 5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1, .group = "list",
+     .fn = cmd_lmove, .since = "6.2.0", .complexity = "O(log N)",
+     .summary = "Moves an item from one end of a list to an end of another, or of the same",
+     .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT>"},
+    {"lmovem", NULL, -5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1, .group = "list",
+     .fn = cmd_lmovem, .level = 1, .since = "8.10.0",
+     .complexity = "O(N) where N is the number of items moved",
+     .summary =
+         "Moves items from one end of a list to an end of another, one by one or as they stand",
+     .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT> [<COUNT|EXACTLY> count <OBO|BULK>]"},
+    {"lmpop", NULL, -4, CMD_WRITE | CMD_NUMKEYS, .first = 1, .step = 1, .group = "list",
+     .fn = cmd_lmpop, .since = "7.0.0",
+     .complexity = "O(N + M) where N is the number of keys and M of items",
+     .summary = "Removes items from one end of the first list that has any",
+     .syntax = "numkeys key [key ...] <LEFT|RIGHT> [COUNT count]"},
+    {"lpop", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_lpop, .since = "1.0.0",
+     .complexity = "O(N) where N is the number of items removed",
+     .summary = "Removes and returns the first items", .syntax = "key [count]"},
+    {"lpos", NULL, -3, CMD_READONLY, KEY, .fn = cmd_lpos, .since = "6.0.6",
+     .complexity = "O(N) where N is the number of items looked at",
+     .summary = "Returns the places of items that equal one",
+     .syntax = "key element [RANK rank] [COUNT count] [MAXLEN length]"},
+    {"lpush", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_lpush, .since = "1.0.0",
+     .complexity = "O(N) where N is the number of items added",
+     .summary = "Adds items at the front, one after another",
+     .syntax = "key element [element ...]"},
+    {"lpushx", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_lpushx,
+     .since = "2.2.0", .complexity = "O(N) where N is the number of items added",
+     .summary = "LPUSH, if the list exists", .syntax = "key element [element ...]"},
+    {"lrange", NULL, 4, CMD_READONLY, KEY, .fn = cmd_lrange, .since = "1.0.0",
+     .complexity = "O(log N + M) where M is the number of items returned",
+     .summary = "Returns the items from one place to another", .syntax = "key start stop"},
+    {"lrem", NULL, 4, CMD_WRITE, KEY, .fn = cmd_lrem, .since = "1.0.0",
+     .complexity = "O(N) where N is the length of the list",
+     .summary = "Removes items that equal one", .syntax = "key count element"},
+    {"lset", NULL, 4, CMD_WRITE | CMD_DENYOOM, KEY, .fn = cmd_lset, .since = "1.0.0",
+     .complexity = "O(log N)", .summary = "Puts an item in the place of another",
+     .syntax = "key index element"},
+    {"ltrim", NULL, 4, CMD_WRITE, KEY, .fn = cmd_ltrim, .since = "1.0.0",
+     .complexity = "O(N) where N is the number of items removed",
+     .summary = "Keeps the items from one place to another", .syntax = "key start stop"},
+    {"rpop", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_rpop, .since = "1.0.0",
+     .complexity = "O(N) where N is the number of items removed",
+     .summary = "Removes and returns the last items", .syntax = "key [count]"},
+    {"rpoplpush", NULL, 3, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
+     .group = "list", .fn = cmd_rpoplpush, .since = "1.2.0", .complexity = "O(log N)",
+     .summary = "Moves the last item of a list to the front of another, or of the same",
+     .syntax = "source destination"},
+    {"rpush", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_rpush, .since = "1.0.0",
+     .complexity = "O(N) where N is the number of items added",
+     .summary = "Adds items at the end, one after another", .syntax = "key element [element ...]"},
+    {"rpushx", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_rpushx,
+     .since = "2.2.0", .complexity = "O(N) where N is the number of items added",
+     .summary = "RPUSH, if the list exists", .syntax = "key element [element ...]"},
+};
+const size_t lists_command_count = sizeof lists_commands / sizeof *lists_commands;

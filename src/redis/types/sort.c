@@ -1,0 +1,368 @@
+/* SORT: the items of a list, a set or a sorted set in an order of their own, or in that of other
+ * keys' values, which a pattern names for each item.
+ *
+ * What patterns come to are keys that the request does not name, in any group: each is announced
+ * (view_touch), as those that scripts come to, and all of a kind together. */
+#include "redis/encoding/collection.h"
+#include "redis/acl/user.h"
+#include "redis/encoding/string_value.h"
+#include "redis/encoding/fields.h"
+#include "redis/command/tables.h"
+#include "base/mem.h"
+#include "base/mutant.h"
+
+#include <errno.h>
+#include <math.h>
+#include <stdlib.h>
+
+#define GET_NS 20 /* at least, for one GET pattern and one item */
+
+/* "before*behind->field": a key whose name has the item in place of the star, or a field of it. */
+struct pattern {
+    struct bytes before, behind, field;
+    bool itself; /* "#" */
+    bool named;  /* there is a star: else it names nothing */
+};
+
+struct item {
+    size_t at, size; /* its bytes in `text`, ... */
+    size_t weight_at, weight_size;
+    bool weighed; /* ... and, ALPHA, those of its weight, if it has one */
+    double score;
+};
+
+struct sort {
+    const struct command *command; /* NULL: its user may do anything */
+    bool denied;                   /* a pattern came to a key that it may not read */
+    struct view *view;
+    struct pattern by, *get;
+    uint32_t gets;
+    int64_t start, count;
+    struct bytes store;
+    bool has_by, desc, alpha, stores;
+    struct buf text, key, value; /* key and value: room for one */
+    struct item *item;
+    uint64_t items;
+};
+
+/* ---- arguments ---- */
+
+static struct pattern pattern_of(struct bytes text)
+{
+    struct pattern p = {.itself = bytes_equal(text, BYTES("#"))};
+    const uint8_t *star = text.size ? memchr(text.data, '*', text.size) : NULL;
+    if (!star) return p;
+    p.named = true;
+    p.before = bytes_of(text.data, (size_t)(star - text.data));
+    p.behind = bytes_of(star + 1, text.size - p.before.size - 1);
+    const uint8_t *arrow = p.behind.size ? memmem(p.behind.data, p.behind.size, "->", 2) : NULL;
+    size_t at = arrow ? (size_t)(arrow - p.behind.data) : 0;
+    if (!arrow || at + 2 == p.behind.size) return p;
+    p.field = bytes_of(arrow + 2, p.behind.size - at - 2);
+    p.behind.size = at;
+    return p;
+}
+
+enum option { ASC, DESC, ALPHA, LIMIT, BY, GET, STORE, OPTIONS };
+
+/* The option at argument i; OPTIONS: there is none. *next: behind what it takes. */
+static enum option option_at(const struct cmd_args *a, uint32_t i, uint32_t *next)
+{
+    static const struct {
+        const char *word;
+        uint32_t takes;
+    } options[OPTIONS] = {{"asc", 0}, {"desc", 0}, {"alpha", 0}, {"limit", 2},
+                          {"by", 1},  {"get", 1},  {"store", 1}};
+    *next = i + 1;
+    for (enum option o = 0; o < OPTIONS; o++) {
+        if (!bytes_equal_nocase(a->v[i], options[o].word)) continue;
+        if (options[o].takes >= a->count - i) return OPTIONS;
+        *next += options[o].takes;
+        return o;
+    }
+    return OPTIONS;
+}
+
+/* The key that is sorted, and what STORE names. */
+static bool find_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
+                      void *ctx)
+{
+    const struct bytes *store = NULL; /* the last one counts */
+    each(ctx, a->v[1]);
+    for (uint32_t i = 2, next; i < a->count; i = next)
+        if (option_at(a, i, &next) == STORE) store = &a->v[i + 1];
+    if (store) each(ctx, *store);
+    return true;
+}
+
+static bool parse(struct sort *s, const struct cmd_args *a, bool may_store, struct reply *out)
+{
+    s->count = -1;
+    s->get = mem_alloc(a->count / 2 * sizeof *s->get);
+    for (uint32_t i = 2, next; i < a->count; i = next) {
+        enum option o = option_at(a, i, &next);
+        const struct bytes *v = &a->v[i + 1];
+        if (o == OPTIONS || (o == STORE && !may_store)) return reply_error(out, ERR_SYNTAX), false;
+        if (o == ASC || o == DESC) s->desc = o == DESC;
+        if (o == ALPHA) s->alpha = true;
+        if (o == BY) s->by = pattern_of(*v), s->has_by = true;
+        if (o == GET) s->get[s->gets++] = pattern_of(*v);
+        if (o == STORE) s->store = *v, s->stores = true;
+        if (o == LIMIT && (!bytes_to_i64(v[0], &s->start) || !bytes_to_i64(v[1], &s->count)))
+            return reply_error(out, ERR_NOT_INTEGER), false;
+    }
+    return true;
+}
+
+/* ---- what patterns name ---- */
+
+static struct bytes item_text(const struct sort *s, const struct item *x)
+{
+    return bytes_of(s->text.data + x->at, x->size);
+}
+
+/* False: no key is as long. */
+static bool name_key(struct sort *s, const struct pattern *p, const struct item *x)
+{
+    buf_clear(&s->key);
+    buf_append_bytes(&s->key, p->before);
+    buf_append_bytes(&s->key, item_text(s, x));
+    buf_append_bytes(&s->key, p->behind);
+    return s->key.size <= COMMAND_KEY_MAX;
+}
+
+#define ERR_DENIED "NOPERM a pattern of SORT comes to a key that this user may not read"
+
+/* Announces the keys of `count` items. False: return. */
+static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64_t count)
+{
+    if (!p->named || !(s->view->touch || s->command)) return true;
+    for (uint64_t i = from; i < from + count && !s->denied && !s->view->refused; i++) {
+        if (!name_key(s, p, &s->item[i])) continue;
+        (void)view_allocates(s->view, s->key.size); /* the runner keeps each key that it locks */
+        struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
+        s->denied = s->command && user_judge(s->view->user, s->command, &alone, s->view->db).kind;
+        if (!s->denied) (void)view_touch(s->view, buf_bytes(&s->key), false);
+    }
+    return !s->view->missed;
+}
+
+/* What the pattern comes to, borrowed until the next call; false: nothing, or missed. */
+static bool look_up(struct sort *s, const struct pattern *p, const struct item *x,
+                    struct bytes *value)
+{
+    struct view *v = s->view;
+    struct object o;
+    *value = item_text(s, x);
+    if (p->itself) return true;
+    if (!p->named || !name_key(s, p, x)) return false;
+    if (object_get(v, buf_bytes(&s->key), &o) == OBJECT_MISSED) return false;
+    if (p->field.size)
+        return o.type == OBJECT_HASH && fields_get(v, &o, p->field, value) == VIEW_FOUND;
+    buf_clear(&s->value);
+    return o.type == OBJECT_STRING && content_whole(v, &o, &s->value, value);
+}
+
+/* ---- order ---- */
+
+static bool to_score(struct bytes text, struct buf *room, double *score)
+{
+    char *end;
+    buf_clear(room);
+    buf_append_bytes(room, text);
+    buf_u8(room, 0);
+    errno = 0;
+    *score = strtod((const char *)room->data, &end);
+    return !*end && errno != ERANGE && !isnan(*score);
+}
+
+/* False: missed, or answered. */
+static bool weigh(struct sort *s, struct reply *out)
+{
+    struct buf room = {0};
+    struct bytes value;
+    bool sound = true;
+    for (uint64_t i = 0; sound && i < s->items && !s->view->missed; i++) {
+        struct item *x = &s->item[i];
+        value = item_text(s, x);
+        x->weighed = !s->has_by || look_up(s, &s->by, x, &value);
+        if (!x->weighed) continue;
+        if (!s->alpha) {
+            sound = to_score(value, &room, &x->score);
+        } else if (s->has_by) {
+            if (!view_allocates(s->view, value.size)) break;
+            x->weight_at = s->text.size;
+            x->weight_size = value.size;
+            buf_append_bytes(&s->text, value);
+        } else {
+            x->weight_at = x->at, x->weight_size = x->size;
+        }
+    }
+    buf_deinit(&room);
+    if (!sound && !s->view->missed)
+        reply_error(out, "ERR One or more scores can't be converted into double");
+    return sound && !s->view->missed;
+}
+
+/* Equal weights: by the items themselves. */
+static int compare(const void *a, const void *b, void *ctx)
+{
+    const struct sort *s = ctx;
+    const struct item *x = a, *y = b;
+    int c = (x->score > y->score) - (x->score < y->score);
+    if (s->alpha) c = (int)x->weighed - (int)y->weighed;
+    if (!c && s->alpha && x->weighed)
+        c = bytes_compare(bytes_of(s->text.data + x->weight_at, x->weight_size),
+                          bytes_of(s->text.data + y->weight_at, y->weight_size));
+    if (!c) c = bytes_compare(item_text(s, x), item_text(s, y));
+    return s->desc ? -c : c;
+}
+
+/* ---- items ---- */
+
+/* `count` of them from rank `from` on, or, `back`, from so many before the last one down. */
+static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t count, bool back)
+{
+    struct elements *e = &c->map[0];
+    struct elements_place p;
+    if (!view_allocates(s->view, count * sizeof *s->item)) return;
+    s->item = mem_zalloc((count + 1) * sizeof *s->item);
+    c->rows.whole = count > e->count / 2;
+    bool more = count && elements_at(e, back ? e->count - 1 - from : from, &p);
+    for (; more; more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
+        struct bytes item = c->o.type == OBJECT_LIST ? p.value : collection_member(p.key);
+        if (!view_allocates(s->view, item.size)) break;
+        s->item[s->items++] = (struct item){.at = s->text.size, .size = item.size};
+        buf_append_bytes(&s->text, item);
+        if (s->items == count) break;
+    }
+}
+
+/* What LIMIT leaves of `size`. */
+static void cut(const struct sort *s, uint64_t size, uint64_t *from, uint64_t *count)
+{
+    *from = s->start < 0 ? 0 : (uint64_t)s->start < size ? (uint64_t)s->start : size;
+    *count = size - *from;
+    if (s->count >= 0 && (uint64_t)s->count < *count) *count = (uint64_t)s->count;
+}
+
+/* ---- the result ---- */
+
+static void reply_items(struct sort *s, uint64_t from, uint64_t count, struct reply *out)
+{
+    struct bytes value;
+    reply_array(out, count * (s->gets ? s->gets : 1));
+    /* Nils are not checked as strings are, so the size is checked for each item. */
+    for (uint64_t i = from; i < from + count && view_reply_takes(s->view, out->out, 0); i++) {
+        if (!s->gets) reply_bulk(out, item_text(s, &s->item[i]));
+        for (uint32_t g = 0; g < s->gets && !s->view->missed; g++)
+            look_up(s, &s->get[g], &s->item[i], &value) ? reply_bulk(out, value) : reply_nil(out);
+    }
+}
+
+static void append(struct elements *e, struct bytes item)
+{
+    struct elements_place end;
+    (void)elements_at(e, e->count, &end);
+    (void)elements_insert(e, &end, (struct bytes){0}, item);
+}
+
+static void store_items(struct sort *s, uint64_t from, uint64_t count, struct reply *out)
+{
+    struct collection c;
+    struct object o;
+    struct bytes value;
+    if (object_get(s->view, s->store, &o) == OBJECT_MISSED) return;
+    collection_new(s->view, &o, OBJECT_LIST, &c);
+    for (uint64_t i = from; i < from + count && !s->view->missed; i++) {
+        if (!s->gets) append(&c.map[0], item_text(s, &s->item[i]));
+        for (uint32_t g = 0; g < s->gets && !s->view->missed; g++)
+            append(&c.map[0],
+                   look_up(s, &s->get[g], &s->item[i], &value) ? value : (struct bytes){0});
+    }
+    reply_i64(out, (int64_t)c.map[0].count);
+    collection_end(&c);
+}
+
+static void sort(struct sort *s, struct collection *c, struct reply *out)
+{
+    uint64_t from, count, size = c->map[0].count;
+    bool sorts = !s->has_by || s->by.named;
+    /* What is stored, or given to a script, has a known order. */
+    if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET)
+        sorts = s->alpha = true, s->has_by = false;
+    cut(s, size, &from, &count);
+    if (!view_sorts(s->view, sorts ? size : count)) return;
+    if (!view_work(s->view, count * s->gets * GET_NS)) return;
+    if (sorts) {
+        load(s, c, 0, size, false);
+        if (s->view->missed) return;
+        for (uint32_t g = 0; g < s->gets && count == size; g++)
+            (void)touch(s, &s->get[g], 0, s->items); /* with those of BY */
+        if (s->has_by) (void)touch(s, &s->by, 0, s->items);
+        if (s->denied) return reply_error(out, ERR_DENIED);
+        if (s->view->missed || !weigh(s, out)) return;
+        qsort_r(s->item, s->items, sizeof *s->item, compare, s);
+    } else {
+        load(s, c, from, count, s->desc);
+        if (s->view->missed) return;
+        from = 0;
+    }
+    for (uint32_t g = 0; g < s->gets; g++) (void)touch(s, &s->get[g], from, s->items ? count : 0);
+    if (s->denied) return reply_error(out, ERR_DENIED);
+    if (s->view->missed) return;
+    s->stores ? store_items(s, from, count, out) : reply_items(s, from, count, out);
+}
+
+static bool is_sortable(uint8_t type)
+{
+    if (MUTANT(MUTANT_SORT_HASH) && type == OBJECT_HASH) return true;
+    return type == OBJECT_NONE || type == OBJECT_LIST || type == OBJECT_SET || type == OBJECT_ZSET;
+}
+
+static void run(struct view *v, const struct cmd_args *a, bool may_store, struct reply *out)
+{
+    struct sort s = {v->user ? command_find(a, NULL) : NULL, .view = v};
+    struct collection c;
+    struct object o;
+    if (parse(&s, a, may_store, out) && object_get(v, a->v[1], &o) == OBJECT_OK) {
+        if (is_sortable(o.type)) {
+            o.type ? collection_of(v, &o, &c) : collection_new(v, &o, OBJECT_LIST, &c);
+            sort(&s, &c, out);
+            collection_end(&c);
+        } else {
+            reply_error(out, ERR_WRONGTYPE);
+        }
+    }
+    buf_deinit(&s.text), buf_deinit(&s.key), buf_deinit(&s.value);
+    mem_free(s.get);
+    mem_free(s.item);
+}
+
+static void cmd_sort(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    run(v, a, true, out);
+}
+
+static void cmd_sort_ro(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    run(v, a, false, out);
+}
+
+/* ---- rows ---- */
+
+#define SYNTAX "key [BY pattern] [LIMIT offset count] [GET pattern] [ASC|DESC] "
+
+const struct command sort_commands[] = {
+    {"sort", NULL, -2, CMD_WRITE | CMD_DENYOOM | CMD_ROAMS, .first = 1, .last = 1, .step = 1,
+     .group = "generic", .fn = cmd_sort, .since = "1.0.0",
+     .complexity = "O(N log N) where N is the number of items",
+     .summary = "Sorts a list, a set or a sorted set, by itself or by other keys, which may lie "
+                "anywhere; GET may come several times",
+     .syntax = SYNTAX "[ALPHA] [STORE destination]", .keys = find_keys},
+    {"sort_ro", NULL, -2, CMD_READONLY | CMD_ROAMS, .first = 1, .last = 1, .step = 1,
+     .group = "generic", .fn = cmd_sort_ro, .since = "7.0.0",
+     .complexity = "O(N log N) where N is the number of items",
+     .summary = "SORT without STORE, for who may only read", .syntax = SYNTAX "[ALPHA]"},
+};
+const size_t sort_command_count = sizeof sort_commands / sizeof *sort_commands;

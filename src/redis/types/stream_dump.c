@@ -1,0 +1,228 @@
+/* A stream in Redis's dump format (rdb/stream.c has it piece by piece), as 7.0 writes it. */
+#include "redis/types/stream_dump.h"
+
+#include "rdb/format.h"
+#include "rdb/pack.h"
+#include "redis/encoding/stream_rows.h"
+
+enum { SAME_FIELDS = 2 };
+
+/* A node has so many entries, or bytes, or so. */
+#define NODE_ENTRIES 100
+#define NODE_BYTES   (64u << 10)
+
+static void put_id(struct buf *out, struct stream_id id)
+{
+    rdb_put_length(out, id.ms);
+    rdb_put_length(out, id.seq);
+}
+
+static void put_raw_id(struct buf *out, struct stream_id id)
+{
+    uint8_t raw[RDB_ID];
+    be64_put(raw, id.ms);
+    be64_put(raw + 8, id.seq);
+    buf_append(out, raw, sizeof raw);
+}
+
+/* ---- entries ---- */
+
+struct node {
+    struct stream_id first;
+    struct buf names, pack; /* names: of the first entry's fields, blobs */
+    uint32_t fields, items;
+};
+
+static void number(struct node *n, int64_t v)
+{
+    rdb_listpack_number(&n->pack, v);
+    n->items++;
+}
+
+static void string(struct node *n, struct bytes s)
+{
+    rdb_listpack_string(&n->pack, s);
+    n->items++;
+}
+
+/* The entry's are those, in that order. */
+static bool has_names(const struct node *n, struct bytes fields)
+{
+    struct reader names = reader_of(buf_bytes(&n->names)), r = reader_of(fields);
+    while (reader_left(&r)) {
+        if (!reader_left(&names) || !bytes_equal(reader_blob(&names), reader_blob(&r)))
+            return false;
+        (void)reader_blob(&r);
+    }
+    return !reader_left(&names);
+}
+
+static void node_begin(struct node *n, const struct elements_place *p, uint64_t entries)
+{
+    n->first = stream_entry_id(p);
+    n->fields = n->items = 0;
+    buf_clear(&n->names);
+    for (struct reader r = reader_of(p->value); reader_left(&r); n->fields++) {
+        buf_blob(&n->names, reader_blob(&r));
+        (void)reader_blob(&r);
+    }
+    rdb_listpack_begin(&n->pack);
+    number(n, (int64_t)entries);
+    number(n, 0); /* deleted ones */
+    number(n, n->fields);
+    for (struct reader r = reader_of(buf_bytes(&n->names)); reader_left(&r);)
+        string(n, reader_blob(&r));
+    number(n, 0);
+}
+
+static void node_entry(struct node *n, const struct elements_place *p)
+{
+    struct stream_id id = stream_entry_id(p);
+    bool same = has_names(n, p->value);
+    uint32_t fields = 0, before = n->items;
+    for (struct reader r = reader_of(p->value); reader_left(&r); fields++)
+        (void)reader_blob(&r), (void)reader_blob(&r);
+    number(n, same ? SAME_FIELDS : 0);
+    number(n, (int64_t)(id.ms - n->first.ms));
+    number(n, (int64_t)(id.seq - n->first.seq));
+    if (!same) number(n, fields);
+    for (struct reader r = reader_of(p->value); reader_left(&r);) {
+        struct bytes name = reader_blob(&r), value = reader_blob(&r);
+        if (!same) string(n, name);
+        string(n, value);
+    }
+    number(n, n->items - before);
+}
+
+static void node_end(struct node *n, struct buf *out)
+{
+    rdb_listpack_end(&n->pack, n->items);
+    rdb_put_length(out, RDB_ID);
+    put_raw_id(out, n->first);
+    rdb_put_string(out, buf_bytes(&n->pack));
+}
+
+static bool put_node(struct stream *s, struct node *n, uint64_t rank, uint64_t entries,
+                     struct buf *out)
+{
+    struct elements_place p;
+    bool more = stream_entry_at(s, rank, &p);
+    if (more) node_begin(n, &p, entries);
+    for (uint64_t i = 0; i < entries && more; i++) {
+        node_entry(n, &p);
+        more = i + 1 == entries || elements_next(&s->c.map[0], &p);
+    }
+    if (more) node_end(n, out);
+    return more;
+}
+
+/* Estimates the stream's size from the first entries of each map. Nodes of different versions may
+ * write the parts of one dump, so this estimate must not change. */
+static uint64_t rough_bytes(struct view *v, const struct object *o)
+{
+    struct collection c;
+    struct elements_place p;
+    uint64_t bytes = 0;
+    collection_of(v, o, &c);
+    for (unsigned i = 0; i < collection_maps(o->type); i++) {
+        struct elements *e = &c.map[i];
+        uint64_t n = 0, size = 0;
+        bool more = e->depth && elements_at(e, 0, &p);
+        for (; more && n < 100; more = elements_next(e, &p), n++) size += p.key.size + p.value.size;
+        if (n) bytes += size * e->count / n;
+    }
+    collection_end(&c);
+    return bytes + o->string.size;
+}
+
+/* The same for all parts of a stream. */
+static uint64_t node_entries(struct view *v, const struct object *o, uint64_t length)
+{
+    uint64_t each = length ? rough_bytes(v, o) / length + 1 : 1;
+    uint64_t fit = NODE_BYTES / each;
+    return fit < 1 ? 1 : fit > NODE_ENTRIES ? NODE_ENTRIES : fit;
+}
+
+/* ---- groups ---- */
+
+static void put_group_pending(struct stream *s, const struct stream_group *g, struct buf *out)
+{
+    struct stream_span all = stream_pending(s, g->number, (struct stream_id){0}, STREAM_ID_MAX);
+    struct stream_pending p;
+    rdb_put_length(out, all.count);
+    for (uint64_t i = 0; i < all.count && stream_pending_at(s, all.rank + i, &p); i++) {
+        put_raw_id(out, p.id);
+        buf_u64(out, (uint64_t)p.since_ms);
+        rdb_put_length(out, p.times);
+    }
+}
+
+static void put_consumer(struct stream *s, const struct stream_consumer *c, struct buf *out)
+{
+    struct stream_span all = stream_pending(s, c->number, (struct stream_id){0}, STREAM_ID_MAX);
+    struct stream_pending p;
+    rdb_put_string(out, c->name);
+    buf_u64(out, (uint64_t)c->seen_ms);
+    rdb_put_length(out, all.count);
+    for (uint64_t i = 0; i < all.count && stream_pending_at(s, all.rank + i, &p); i++)
+        put_raw_id(out, p.id);
+}
+
+static void put_groups(struct stream *s, struct buf *out)
+{
+    struct stream_span groups = stream_groups(s);
+    struct stream_group g;
+    struct stream_consumer c;
+    rdb_put_length(out, groups.count);
+    for (uint64_t i = 0; i < groups.count && stream_group_at(s, groups.rank + i, &g); i++) {
+        rdb_put_string(out, g.name);
+        put_id(out, g.last);
+        rdb_put_length(out, (uint64_t)g.read);
+        put_group_pending(s, &g, out);
+        struct stream_span consumers = stream_consumers(s, &g);
+        rdb_put_length(out, consumers.count);
+        for (uint64_t k = 0; k < consumers.count; k++)
+            if (stream_consumer_at(s, consumers.rank + k, &c)) put_consumer(s, &c, out);
+    }
+}
+
+/* ---- the whole ---- */
+
+/* All but the entries. */
+static void put_rest(struct stream *s, struct buf *out)
+{
+    struct elements_place p;
+    bool any = stream_length(s) && stream_entry_at(s, 0, &p);
+    rdb_put_length(out, stream_length(s));
+    put_id(out, s->last);
+    put_id(out, any ? stream_entry_id(&p) : (struct stream_id){0});
+    put_id(out, s->erased);
+    rdb_put_length(out, s->added);
+    put_groups(s, out);
+}
+
+bool stream_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
+                 struct buf *out)
+{
+    struct stream s;
+    struct node n = {0};
+    struct buf said = {0};
+    if (!stream_get(v, o->key, &s, &(struct reply){&said, 2})) return false;
+    uint64_t length = stream_length(&s), each = node_entries(v, o, length), rank = part->from;
+    if (!rank) {
+        buf_u8(out, RDB_STREAM_2);
+        rdb_put_length(out, (length + each - 1) / each);
+    }
+    while (rank < length && out->size < end && !v->missed) {
+        uint64_t entries = length - rank < each ? length - rank : each;
+        if (!put_node(&s, &n, rank, entries, out)) break;
+        rank += entries;
+    }
+    if (rank < length)
+        part->next = rank;
+    else
+        put_rest(&s, out);
+    buf_deinit(&n.names), buf_deinit(&n.pack), buf_deinit(&said);
+    stream_end(&s);
+    return !v->missed;
+}

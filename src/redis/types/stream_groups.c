@@ -1,0 +1,672 @@
+/* Groups of consumers: each entry of a stream is given to one consumer of a group (XREADGROUP, in
+ * stream_read.c), and is pending until that one acknowledges it, or another claims it. */
+#include "redis/command/args.h"
+#include "redis/types/stream_info.h"
+#include "redis/encoding/stream_rows.h"
+#include "redis/command/tables.h"
+
+#define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
+
+/* Opens the stream and finds its group; *found tells. False: answered, or missed. */
+static bool group_get(struct view *v, struct bytes key, struct bytes name, struct stream *s,
+                      struct stream_group *g, bool *found, struct reply *out)
+{
+    if (!stream_get(v, key, s, out)) return false;
+    *found = stream_group_find(s, name, g);
+    return true;
+}
+
+/* The same, where both must be there. */
+static bool group_open(struct view *v, struct bytes key, struct bytes name, struct stream *s,
+                       struct stream_group *g, struct reply *out)
+{
+    bool found;
+    if (!group_get(v, key, name, s, g, &found, out)) return false;
+    if (found) return true;
+    reply_errorf(out, "NOGROUP No such key '%.*s' or consumer group '%.*s'", TEXT(key), TEXT(name));
+    stream_end(s);
+    return false;
+}
+
+/* ---- XGROUP ---- */
+
+struct group_options {
+    bool make_stream;
+    int64_t read;
+};
+
+/* What stands behind the id of CREATE and SETID. */
+static bool parse_group_options(const struct cmd_args *a, bool create, struct group_options *o,
+                                struct reply *out)
+{
+    *o = (struct group_options){.read = -1};
+    for (uint32_t i = 5; i < a->count; i++) {
+        if (create && bytes_equal_nocase(a->v[i], "mkstream")) {
+            o->make_stream = true;
+        } else if (i + 1 < a->count && bytes_equal_nocase(a->v[i], "entriesread")) {
+            if (!bytes_to_i64(a->v[++i], &o->read)) return reply_error(out, ERR_NOT_INTEGER), false;
+            if (o->read >= -1) continue;
+            reply_error(out, "ERR value for ENTRIESREAD must be positive or -1");
+            return false;
+        } else {
+            reply_errorf(out,
+                         "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try "
+                         "XGROUP HELP.",
+                         TEXT(a->v[1]));
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The stream of a subcommand, which must be there unless it is to be made. */
+static bool xgroup_open(struct view *v, const struct cmd_args *a, bool make, struct stream *s,
+                        struct reply *out)
+{
+    if (!stream_get(v, a->v[2], s, out)) return false;
+    if (s->there || make) return true;
+    reply_error(out,
+                "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you "
+                "may want to use the MKSTREAM option to create an empty stream "
+                "automatically.");
+    stream_end(s);
+    return false;
+}
+
+/* ... and its group, which must be there too. */
+static bool xgroup_open_group(struct view *v, const struct cmd_args *a, struct stream *s,
+                              struct stream_group *g, struct reply *out)
+{
+    if (!xgroup_open(v, a, false, s, out)) return false;
+    if (stream_group_find(s, a->v[3], g)) return true;
+    reply_errorf(out, "NOGROUP No such consumer group '%.*s' for key name '%.*s'", TEXT(a->v[3]),
+                 TEXT(a->v[2]));
+    stream_end(s);
+    return false;
+}
+
+/* An id, - or + for the least and the greatest, or $ for the last one. */
+static bool parse_last(const struct stream *s, struct bytes text, struct stream_id *id,
+                       struct reply *out)
+{
+    *id = s->last;
+    if (bytes_equal(text, BYTES("-"))) *id = (struct stream_id){0};
+    if (bytes_equal(text, BYTES("+"))) *id = STREAM_ID_MAX;
+    if (text.size == 1 && memchr("$-+", text.data[0], 3)) return true;
+    return stream_id_parse(text, 0, id, out);
+}
+
+/* XGROUP CREATE key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read] */
+static void cmd_xgroup_create(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct group_options o;
+    struct stream_id last;
+    if (!parse_group_options(a, true, &o, out) || !xgroup_open(v, a, o.make_stream, &s, out))
+        return;
+    if (parse_last(&s, a->v[4], &last, out)) {
+        if (stream_group_find(&s, a->v[3], &g)) {
+            reply_error(out, "BUSYGROUP Consumer Group name already exists");
+        } else {
+            g.last = last;
+            g.read = o.read;
+            s.there = true;
+            stream_group_put(&s, &g);
+            reply_ok(out);
+        }
+    }
+    stream_end(&s);
+}
+
+/* XGROUP SETID key group <id | $> [ENTRIESREAD entries-read] */
+static void cmd_xgroup_setid(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct group_options o;
+    if (!parse_group_options(a, false, &o, out) || !xgroup_open_group(v, a, &s, &g, out)) return;
+    if (parse_last(&s, a->v[4], &g.last, out)) {
+        g.read = o.read;
+        stream_group_put(&s, &g);
+        reply_ok(out);
+    }
+    stream_end(&s);
+}
+
+/* XGROUP DESTROY key group */
+static void cmd_xgroup_destroy(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    if (!xgroup_open(v, a, false, &s, out)) return;
+    bool found = stream_group_find(&s, a->v[3], &g);
+    if (found) stream_group_drop(&s, &g);
+    reply_i64(out, found);
+    stream_end(&s);
+}
+
+/* XGROUP CREATECONSUMER key group consumer */
+static void cmd_xgroup_createconsumer(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct stream_consumer c;
+    if (!xgroup_open_group(v, a, &s, &g, out)) return;
+    bool found = stream_consumer_find(&s, &g, a->v[4], &c);
+    c.seen_ms = v->now_ms;
+    if (!found) stream_consumer_put(&s, &g, &c);
+    reply_i64(out, !found);
+    stream_end(&s);
+}
+
+static struct stream_span pending_of(struct stream *s, uint64_t number)
+{
+    return stream_pending(s, number, (struct stream_id){0}, STREAM_ID_MAX);
+}
+
+/* XGROUP DELCONSUMER key group consumer: how many entries it had not acknowledged */
+static void cmd_xgroup_delconsumer(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct stream_consumer c;
+    uint64_t pending = 0;
+    if (!xgroup_open_group(v, a, &s, &g, out)) return;
+    if (stream_consumer_find(&s, &g, a->v[4], &c)) {
+        pending = pending_of(&s, c.number).count;
+        stream_consumer_drop(&s, &g, &c);
+    }
+    reply_i64(out, (int64_t)pending);
+    stream_end(&s);
+}
+
+/* ---- acknowledging ---- */
+
+/* XACK key group id [id ...] */
+static void cmd_xack(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct stream_pending p;
+    struct stream_id id;
+    int64_t done = 0;
+    bool found;
+    if (!group_get(v, a->v[1], a->v[2], &s, &g, &found, out)) return;
+    bool sound = true;
+    for (uint32_t i = 3; found && sound && i < a->count; i++)
+        sound = stream_id_parse(a->v[i], 0, &id, out);
+    for (uint32_t i = 3; found && sound && i < a->count; i++) {
+        (void)stream_id_parse(a->v[i], 0, &id, NULL);
+        if (!stream_pending_find(&s, &g, id, &p)) continue;
+        stream_pending_drop(&s, &g, &p);
+        done++;
+    }
+    if (sound) reply_i64(out, done);
+    stream_end(&s);
+}
+
+/* ---- deleting what is acknowledged ---- */
+
+struct erase {
+    enum stream_policy policy;
+    const struct bytes *ids;
+    uint32_t count;
+};
+
+/* [KEEPREF | DELREF | ACKED] IDS numids id [id ...], from argument i on, in any order */
+static bool parse_erase(const struct cmd_args *a, uint32_t i, struct erase *e, struct reply *out)
+{
+    int64_t count;
+    struct stream_id id;
+    bool has_policy = false;
+    *e = (struct erase){0};
+    for (; i < a->count; i++) {
+        if (!has_policy && stream_policy_parse(a->v[i], &e->policy)) {
+            has_policy = true;
+            continue;
+        }
+        if (e->ids || i + 1 == a->count || !bytes_equal_nocase(a->v[i], "ids"))
+            return reply_error(out, ERR_SYNTAX), false;
+        if (!bytes_to_i64(a->v[++i], &count) || count <= 0)
+            return reply_error(out, "ERR Number of IDs must be a positive integer"), false;
+        if (count > a->count - i - 1) {
+            reply_error(out, "ERR The `numids` parameter must match the number of arguments");
+            return false;
+        }
+        e->ids = &a->v[i + 1];
+        e->count = (uint32_t)count;
+        i += e->count;
+    }
+    if (!e->ids) return reply_error(out, ERR_SYNTAX), false;
+    for (i = 0; i < e->count; i++)
+        if (!stream_id_parse(e->ids[i], 0, &id, out)) return false;
+    return true;
+}
+
+/* XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]: what became of each, as
+ * stream_erase says */
+static void cmd_xdelex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct erase e;
+    struct stream_id id;
+    if (!parse_erase(a, 2, &e, out) || !stream_get(v, a->v[1], &s, out)) return;
+    reply_array(out, e.count);
+    for (uint32_t i = 0; i < e.count; i++) {
+        (void)stream_id_parse(e.ids[i], 0, &id, NULL);
+        reply_i64(out, stream_erase(&s, id, e.policy));
+    }
+    stream_end(&s);
+}
+
+/* XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]: the same; -1: it was not
+ * pending, and is left alone */
+static void cmd_xackdel(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct stream_pending p;
+    struct erase e;
+    struct stream_id id;
+    bool found;
+    if (!parse_erase(a, 3, &e, out) || !group_get(v, a->v[1], a->v[2], &s, &g, &found, out)) return;
+    reply_array(out, e.count);
+    for (uint32_t i = 0; i < e.count; i++) {
+        (void)stream_id_parse(e.ids[i], 0, &id, NULL);
+        bool pending = found && stream_pending_find(&s, &g, id, &p);
+        if (pending) stream_pending_drop(&s, &g, &p);
+        reply_i64(out, !pending ? -1 : stream_erase(&s, id, e.policy) == 2 ? 2 : 1);
+    }
+    stream_end(&s);
+}
+
+/* ---- looking at what is pending ---- */
+
+static int64_t idle_of(const struct stream *s, int64_t since_ms)
+{
+    int64_t now_ms = s->c.rows.view->now_ms;
+    return since_ms > now_ms ? 0 : now_ms - since_ms;
+}
+
+/* How many, the first and the last id, and who has some. */
+static void reply_summary(struct stream *s, const struct stream_group *g, struct reply *out)
+{
+    struct stream_pending first, last;
+    struct stream_consumer c;
+    struct stream_span all = pending_of(s, g->number), consumers = stream_consumers(s, g);
+    reply_array(out, 4);
+    reply_i64(out, (int64_t)all.count);
+    if (!all.count) {
+        reply_nil(out);
+        reply_nil(out);
+        return reply_nil_array(out);
+    }
+    if (!stream_pending_at(s, all.rank, &first) ||
+        !stream_pending_at(s, all.rank + all.count - 1, &last))
+        return;
+    stream_reply_id(first.id, out);
+    stream_reply_id(last.id, out);
+    size_t from = out->out->size, answers = 0;
+    for (uint64_t i = 0; i < consumers.count; i++) {
+        if (!stream_consumer_at(s, consumers.rank + i, &c)) return;
+        uint64_t pending = pending_of(s, c.number).count;
+        if (!pending) continue;
+        reply_array(out, 2);
+        reply_bulk(out, c.name);
+        reply_bulk_i64(out, (int64_t)pending);
+        answers++;
+    }
+    size_t end = out->out->size;
+    reply_array(out, answers);
+    reply_lift(out, end, from);
+}
+
+struct asked {
+    struct stream_id from, to;
+    int64_t idle_ms, count;
+    const struct bytes *consumer; /* NULL: all */
+};
+
+/* [IDLE min-idle-time] start end count [consumer], from argument 3 on */
+static bool parse_asked(const struct cmd_args *a, struct asked *q, struct reply *out)
+{
+    uint32_t i = 3;
+    *q = (struct asked){0};
+    if (a->count < 6 || a->count > 9) return reply_error(out, ERR_SYNTAX), false;
+    if (bytes_equal_nocase(a->v[i], "idle")) {
+        if (!bytes_to_i64(a->v[4], &q->idle_ms)) return reply_error(out, ERR_NOT_INTEGER), false;
+        if (a->count < 8) return reply_error(out, ERR_SYNTAX), false;
+        i += 2;
+    }
+    if (!bytes_to_i64(a->v[i + 2], &q->count)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (i + 3 < a->count) q->consumer = &a->v[i + 3];
+    return stream_id_parse_start(a->v[i], &q->from, out) &&
+           stream_id_parse_end(a->v[i + 1], &q->to, out);
+}
+
+static void reply_pending(struct stream *s, const struct stream_group *g, const struct asked *q,
+                          struct reply *out)
+{
+    struct stream_consumer c = {.number = g->number};
+    struct stream_pending p;
+    struct elements_place at = {0};
+    size_t from = out->out->size;
+    int64_t answers = 0;
+    if (q->consumer && !stream_consumer_find(s, g, *q->consumer, &c)) return reply_array(out, 0);
+    struct stream_span span = stream_pending(s, c.number, q->from, q->to);
+    for (uint64_t i = 0; i < span.count && answers < q->count; i++) {
+        if (!stream_pending_walk(s, span.rank + i, &at, &p)) return;
+        if (q->consumer) (void)stream_pending_find(s, g, p.id, &p);
+        if (q->idle_ms && s->c.rows.view->now_ms - p.since_ms < q->idle_ms) continue;
+        if (c.number != p.consumer && !stream_consumer_numbered(s, p.consumer, &c)) return;
+        reply_array(out, 4);
+        stream_reply_id(p.id, out);
+        reply_bulk(out, c.name);
+        reply_i64(out, idle_of(s, p.since_ms));
+        reply_i64(out, (int64_t)p.times);
+        answers++;
+    }
+    size_t end = out->out->size;
+    reply_array(out, (size_t)answers);
+    reply_lift(out, end, from);
+}
+
+/* XPENDING key group [[IDLE min-idle-time] start end count [consumer]] */
+static void cmd_xpending(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct asked q;
+    if (a->count > 3 && !parse_asked(a, &q, out)) return;
+    if (!group_open(v, a->v[1], a->v[2], &s, &g, out)) return;
+    a->count == 3 ? reply_summary(&s, &g, out) : reply_pending(&s, &g, &q, out);
+    stream_end(&s);
+}
+
+/* ---- claiming ---- */
+
+struct claim {
+    int64_t least_ms;      /* it must have been idle for so long */
+    int64_t since_ms;      /* then it is pending since; -1: now */
+    int64_t times;         /* given so often; -1: once more */
+    struct stream_id last; /* XCLAIM: delivered to the group */
+    bool force, only_ids;
+    struct stream_consumer to; /* number 0: has got nothing yet, and may not be there */
+    uint32_t ids;              /* XCLAIM: arguments 5 to there */
+    struct stream_id from;     /* XAUTOCLAIM */
+    int64_t count;
+};
+
+static bool parse_idle(struct bytes text, const char *command, int64_t *ms, struct reply *out)
+{
+    if (!bytes_to_i64(text, ms)) {
+        reply_errorf(out, "ERR Invalid min-idle-time argument for %s", command);
+        return false;
+    }
+    if (*ms < 0) *ms = 0;
+    return true;
+}
+
+/* A number behind an option of XCLAIM. */
+static bool parse_claim_number(const struct cmd_args *a, uint32_t i, const char *name, int64_t *n,
+                               struct reply *out)
+{
+    if (bytes_to_i64(a->v[i + 1], n)) return true;
+    reply_errorf(out, "ERR Invalid %s option argument for XCLAIM", name);
+    return false;
+}
+
+/* The option at argument *i, which is moved behind it. */
+static bool parse_claim_option(const struct cmd_args *a, uint32_t *i, int64_t now_ms,
+                               struct claim *c, struct reply *out)
+{
+    struct bytes word = a->v[*i];
+    uint32_t at = *i;
+    *i += 2;
+    if (at + 1 < a->count && bytes_equal_nocase(word, "idle")) {
+        if (!parse_claim_number(a, at, "IDLE", &c->since_ms, out)) return false;
+        if (__builtin_sub_overflow(now_ms, c->since_ms, &c->since_ms)) c->since_ms = now_ms;
+        return true;
+    }
+    if (at + 1 < a->count && bytes_equal_nocase(word, "time"))
+        return parse_claim_number(a, at, "TIME", &c->since_ms, out);
+    if (at + 1 < a->count && bytes_equal_nocase(word, "retrycount"))
+        return parse_claim_number(a, at, "RETRYCOUNT", &c->times, out);
+    if (at + 1 < a->count && bytes_equal_nocase(word, "lastid"))
+        return stream_id_parse(a->v[at + 1], 0, &c->last, out);
+    *i = at + 1;
+    if (bytes_equal_nocase(word, "force")) return c->force = true;
+    if (bytes_equal_nocase(word, "justid")) return c->only_ids = true;
+    reply_errorf(out, "ERR Unrecognized XCLAIM option '%.*s'", TEXT(word));
+    return false;
+}
+
+static bool parse_claim(const struct cmd_args *a, int64_t now_ms, struct claim *c,
+                        struct reply *out)
+{
+    struct stream_id id;
+    *c = (struct claim){.since_ms = -1, .times = -1, .ids = 5, .to.name = a->v[3]};
+    if (!parse_idle(a->v[4], "XCLAIM", &c->least_ms, out)) return false;
+    while (c->ids < a->count && stream_id_parse(a->v[c->ids], 0, &id, NULL)) c->ids++;
+    for (uint32_t i = c->ids; i < a->count;)
+        if (!parse_claim_option(a, &i, now_ms, c, out)) return false;
+    if (c->since_ms < 0 || c->since_ms > now_ms) c->since_ms = now_ms;
+    return true;
+}
+
+/* Gives a pending entry to the consumer, who is answered with it. */
+static void give(struct stream *s, const struct stream_group *g, struct claim *c,
+                 struct stream_pending *p, const struct elements_place *entry, struct reply *out)
+{
+    if (!c->to.number) {
+        (void)stream_consumer_find(s, g, c->to.name, &c->to);
+        c->to.seen_ms = c->to.active_ms = s->c.rows.view->now_ms;
+        stream_consumer_put(s, g, &c->to);
+    }
+    p->consumer = c->to.number;
+    p->since_ms = c->since_ms;
+    if (c->times >= 0)
+        p->times = (uint64_t)c->times;
+    else if (!c->only_ids)
+        p->times++;
+    stream_pending_put(s, g, p);
+    c->only_ids ? stream_reply_id(p->id, out) : stream_reply_entry(entry, out);
+}
+
+/* Answers with an array of what was claimed. */
+static void claim(struct stream *s, struct stream_group *g, struct claim *c,
+                  const struct cmd_args *a, struct reply *out)
+{
+    struct stream_pending p;
+    struct elements_place entry;
+    struct stream_id id;
+    size_t from = out->out->size, answers = 0;
+    for (uint32_t i = 5; i < c->ids; i++) {
+        (void)stream_id_parse(a->v[i], 0, &id, NULL);
+        bool pending = stream_pending_find(s, g, id, &p);
+        if (!stream_find(s, id, &entry)) { /* it is gone for good */
+            if (pending && !s->c.rows.view->missed) stream_pending_drop(s, g, &p);
+            continue;
+        }
+        if (pending ? idle_of(s, p.since_ms) < c->least_ms : !c->force) continue;
+        if (!pending) p.times = 1;
+        give(s, g, c, &p, &entry, out);
+        answers++;
+    }
+    size_t end = out->out->size;
+    reply_array(out, answers);
+    reply_lift(out, end, from);
+}
+
+/* XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds]
+ * [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid] */
+static void cmd_xclaim(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct claim c;
+    if (!group_open(v, a->v[1], a->v[2], &s, &g, out)) return;
+    if (parse_claim(a, v->now_ms, &c, out)) {
+        if (stream_id_compare(c.last, g.last) > 0) {
+            g.last = c.last;
+            stream_group_put(&s, &g);
+        }
+        claim(&s, &g, &c, a, out);
+    }
+    stream_end(&s);
+}
+
+/* ---- XAUTOCLAIM ---- */
+
+#define LOOKED_AT 10 /* pending entries, for each that may be claimed */
+
+static bool parse_autoclaim(const struct cmd_args *a, int64_t now_ms, struct claim *c,
+                            struct reply *out)
+{
+    *c = (struct claim){.since_ms = now_ms, .times = -1, .count = 100, .to.name = a->v[3]};
+    if (!parse_idle(a->v[4], "XAUTOCLAIM", &c->least_ms, out) ||
+        !stream_id_parse_start(a->v[5], &c->from, out))
+        return false;
+    for (uint32_t i = 6; i < a->count; i++) {
+        if (i + 1 < a->count && bytes_equal_nocase(a->v[i], "count")) {
+            if (bytes_to_i64(a->v[++i], &c->count) && c->count > 0 && c->count <= INT64_MAX / 16)
+                continue;
+            reply_error(out, "ERR COUNT must be > 0");
+            return false;
+        }
+        if (!bytes_equal_nocase(a->v[i], "justid")) return reply_error(out, ERR_SYNTAX), false;
+        c->only_ids = true;
+    }
+    return true;
+}
+
+/* The first entry that is pending from an id on. */
+static bool next_pending(struct stream *s, const struct stream_group *g, struct stream_id from,
+                         struct stream_pending *p)
+{
+    struct stream_span rest = stream_pending(s, g->number, from, STREAM_ID_MAX);
+    *p = (struct stream_pending){0};
+    return rest.count && stream_pending_at(s, rest.rank, p);
+}
+
+/* Answers with the id to go on from, what was claimed, and what is no longer pending for it was
+ * deleted. */
+static void claim_idle(struct stream *s, const struct stream_group *g, struct claim *c,
+                       struct reply *out)
+{
+    struct stream_pending p;
+    struct elements_place entry;
+    struct buf claimed = {0}, deleted = {0};
+    struct reply some = reply_part(out, &claimed), none = reply_part(out, &deleted);
+    size_t answers = 0, gone = 0;
+    int64_t tries = c->count * LOOKED_AT;
+    bool more = next_pending(s, g, c->from, &p);
+    while (more && tries-- > 0 && (int64_t)(answers + gone) < c->count) {
+        struct stream_id next = p.id;
+        if (!stream_find(s, p.id, &entry)) {
+            if (s->c.rows.view->missed) break;
+            stream_pending_drop(s, g, &p);
+            stream_reply_id(p.id, &none);
+            gone++;
+        } else if (idle_of(s, p.since_ms) >= c->least_ms) {
+            give(s, g, c, &p, &entry, &some);
+            answers++;
+        }
+        more = stream_id_up(&next) && next_pending(s, g, next, &p);
+    }
+    reply_array(out, 3);
+    stream_reply_id(more ? p.id : (struct stream_id){0}, out);
+    reply_array(out, answers);
+    reply_append_part(out, &claimed);
+    reply_array(out, gone);
+    reply_append_part(out, &deleted);
+    buf_deinit(&claimed), buf_deinit(&deleted);
+}
+
+/* XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID] */
+static void cmd_xautoclaim(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct claim c;
+    if (!parse_autoclaim(a, v->now_ms, &c, out)) return;
+    if (!group_open(v, a->v[1], a->v[2], &s, &g, out)) return;
+    claim_idle(&s, &g, &c, out);
+    stream_end(&s);
+}
+
+/* ---- rows ---- */
+
+#define KEY    .first = 1, .last = 1, .step = 1, .group = "stream"
+#define KEY_OF .first = 2, .last = 2, .step = 1, .group = "stream"
+
+const struct command stream_groups_commands[] = {
+    {"xack", NULL, -4, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xack, .since = "5.0.0",
+     .complexity = "O(log N) for each id",
+     .summary = "Acknowledges entries that a group's consumers got, and returns how many were "
+                "pending",
+     .syntax = "key group id [id ...]"},
+    {"xackdel", NULL, -6, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xackdel, .since = "8.2.0",
+     .complexity = "O(log N) for each id, times the number of groups",
+     .summary = "Acknowledges entries and deletes them: 1; -1: it was not pending; 2: it stays, as "
+                "other groups need it",
+     .syntax = "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"},
+    {"xautoclaim", NULL, -6, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xautoclaim, .since = "6.2.0",
+     .complexity = "O(log N) for each entry looked at",
+     .summary = "Gives a consumer the next pending entries that have been idle for some time",
+     .syntax = "key group consumer min-idle-time start [COUNT count] [JUSTID]"},
+    {"xclaim", NULL, -6, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xclaim, .since = "5.0.0",
+     .complexity = "O(log N) for each id",
+     .summary = "Gives a consumer pending entries that have been idle for some time",
+     .syntax = "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME "
+               "unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]"},
+    {"xdelex", NULL, -5, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xdelex, .since = "8.2.0",
+     .complexity = "O(log N) for each id, times the number of groups",
+     .summary = "Deletes entries: 1; -1: it was not there; 2: it stays, as groups need it",
+     .syntax = "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"},
+    {"xgroup", NULL, -2, CMD_CONTAINER, .group = "stream", .since = "5.0.0",
+     .complexity = "Depends on subcommand", .summary = "Groups of a stream's consumers",
+     .syntax = ""},
+    {"create", "xgroup", -5, CMD_WRITE | CMD_DENYOOM, KEY_OF, .fn = cmd_xgroup_create,
+     .since = "5.0.0", .complexity = "O(log N)",
+     .summary = "Makes a group that reads a stream from behind an id on",
+     .syntax = "key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]"},
+    {"createconsumer", "xgroup", 5, CMD_WRITE | CMD_DENYOOM, KEY_OF,
+     .fn = cmd_xgroup_createconsumer, .since = "6.2.0", .complexity = "O(log N)",
+     .summary = "Makes a consumer of a group", .syntax = "key group consumer"},
+    {"delconsumer", "xgroup", 5, CMD_WRITE, KEY_OF, .fn = cmd_xgroup_delconsumer, .since = "5.0.0",
+     .complexity = "O(M log N) where M is the number of its pending entries",
+     .summary = "Removes a consumer of a group with its pending entries, and returns how many they "
+                "were",
+     .syntax = "key group consumer"},
+    {"destroy", "xgroup", 4, CMD_WRITE, KEY_OF, .fn = cmd_xgroup_destroy, .since = "5.0.0",
+     .complexity = "O(N) where N is the number of its pending entries",
+     .summary = "Removes a group", .syntax = "key group"},
+    {"help", "xgroup", 2, CMD_LOCAL | CMD_LOADING, .group = "stream", .since = "5.0.0",
+     .complexity = "O(1)", .summary = "Returns helpful text about the subcommands", .syntax = ""},
+    {"setid", "xgroup", -5, CMD_WRITE, KEY_OF, .fn = cmd_xgroup_setid, .since = "5.0.0",
+     .complexity = "O(log N)", .summary = "Sets the id from behind which a group goes on to read",
+     .syntax = "key group <id | $> [ENTRIESREAD entries-read]"},
+    {"xinfo", NULL, -2, CMD_CONTAINER, .group = "stream", .since = "5.0.0",
+     .complexity = "Depends on subcommand", .summary = "What there is to know of a stream",
+     .syntax = ""},
+    {"consumers", "xinfo", 4, CMD_READONLY, KEY_OF, .fn = stream_info_consumers, .since = "5.0.0",
+     .complexity = "O(N log M) where N is the number of consumers",
+     .summary = "Describes the consumers of a group", .syntax = "key group"},
+    {"groups", "xinfo", 3, CMD_READONLY, KEY_OF, .fn = stream_info_groups, .since = "5.0.0",
+     .complexity = "O(N log M) where N is the number of groups",
+     .summary = "Describes the groups of a stream", .syntax = "key"},
+    {"help", "xinfo", 2, CMD_LOCAL | CMD_LOADING, .group = "stream", .since = "5.0.0",
+     .complexity = "O(1)", .summary = "Returns helpful text about the subcommands", .syntax = ""},
+    {"stream", "xinfo", -3, CMD_READONLY, KEY_OF, .fn = stream_info_stream, .since = "5.0.0",
+     .complexity = "O(log N); FULL: O(M) where M is what it returns",
+     .summary = "Describes a stream; FULL: with entries, groups and consumers",
+     .syntax = "key [FULL [COUNT count]]"},
+    {"xpending", NULL, -3, CMD_READONLY, KEY, .fn = cmd_xpending, .since = "5.0.0",
+     .complexity = "O(log N) for each consumer, or each entry looked at",
+     .summary = "Describes what a group's consumers got and have not acknowledged",
+     .syntax = "key group [[IDLE min-idle-time] start end count [consumer]]"},
+};
+const size_t stream_groups_command_count =
+    sizeof stream_groups_commands / sizeof *stream_groups_commands;

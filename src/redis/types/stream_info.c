@@ -1,0 +1,212 @@
+#include "redis/types/stream_info.h"
+#include "redis/encoding/stream_rows.h"
+
+#define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
+
+static void put_i64(const char *name, int64_t n, struct reply *out)
+{
+    reply_bulk_str(out, name);
+    reply_i64(out, n);
+}
+
+static void put_lag(struct stream *s, const struct stream_group *g, struct reply *out)
+{
+    int64_t lag;
+    reply_bulk_str(out, "entries-read");
+    g->read < 0 ? reply_nil(out) : reply_i64(out, g->read);
+    reply_bulk_str(out, "lag");
+    stream_group_lag(s, g, &lag) ? reply_i64(out, lag) : reply_nil(out);
+}
+
+static void put_id(const char *name, struct stream_id id, struct reply *out)
+{
+    reply_bulk_str(out, name);
+    stream_reply_id(id, out);
+}
+
+static void put_name(struct bytes name, struct reply *out)
+{
+    reply_bulk_str(out, "name");
+    reply_bulk(out, name);
+}
+
+static struct stream_span pending_of(struct stream *s, uint64_t number)
+{
+    return stream_pending(s, number, (struct stream_id){0}, STREAM_ID_MAX);
+}
+
+/* False: answered, or missed. */
+static bool info_open(struct view *v, const struct cmd_args *a, struct stream *s, struct reply *out)
+{
+    if (!stream_get(v, a->v[2], s, out)) return false;
+    if (s->there) return true;
+    reply_error(out, ERR_NO_KEY);
+    stream_end(s);
+    return false;
+}
+
+/* ---- groups and consumers ---- */
+
+void stream_info_groups(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    if (!info_open(v, a, &s, out)) return;
+    struct stream_span all = stream_groups(&s);
+    reply_array(out, all.count);
+    for (uint64_t i = 0; i < all.count && stream_group_at(&s, all.rank + i, &g); i++) {
+        reply_map(out, 6);
+        put_name(g.name, out);
+        put_i64("consumers", (int64_t)stream_consumers(&s, &g).count, out);
+        put_i64("pending", (int64_t)pending_of(&s, g.number).count, out);
+        put_id("last-delivered-id", g.last, out);
+        put_lag(&s, &g, out);
+    }
+    stream_end(&s);
+}
+
+static int64_t since(int64_t ms, int64_t now_ms)
+{
+    return ms > now_ms ? 0 : now_ms - ms;
+}
+
+void stream_info_consumers(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    struct stream_consumer c;
+    struct stream_span all = {0};
+    if (!info_open(v, a, &s, out)) return;
+    if (stream_group_find(&s, a->v[3], &g)) {
+        all = stream_consumers(&s, &g);
+        reply_array(out, all.count);
+    } else {
+        reply_errorf(out, "NOGROUP No such consumer group '%.*s' for key name '%.*s'",
+                     TEXT(a->v[3]), TEXT(a->v[2]));
+    }
+    for (uint64_t i = 0; i < all.count && stream_consumer_at(&s, all.rank + i, &c); i++) {
+        reply_map(out, 4);
+        put_name(c.name, out);
+        put_i64("pending", (int64_t)pending_of(&s, c.number).count, out);
+        put_i64("idle", since(c.seen_ms, v->now_ms), out);
+        put_i64("inactive", c.active_ms ? since(c.active_ms, v->now_ms) : -1, out);
+    }
+    stream_end(&s);
+}
+
+/* ---- the stream ---- */
+
+static void put_entry(const char *name, struct stream *s, bool last, struct reply *out)
+{
+    struct elements_place p;
+    uint64_t length = stream_length(s);
+    reply_bulk_str(out, name);
+    if (!length)
+        reply_nil(out);
+    else if (stream_entry_at(s, last ? length - 1 : 0, &p))
+        stream_reply_entry(&p, out);
+}
+
+/* What both forms begin with. */
+static void put_stream(struct stream *s, struct reply *out)
+{
+    struct elements_place p;
+    uint64_t length = stream_length(s), blocks = (length + 99) / 100; /* Redis's, or so */
+    put_i64("length", (int64_t)length, out);
+    put_i64("radix-tree-keys", (int64_t)blocks, out);
+    put_i64("radix-tree-nodes", (int64_t)blocks + 1, out);
+    put_id("last-generated-id", s->last, out);
+    put_id("max-deleted-entry-id", s->erased, out);
+    put_i64("entries-added", (int64_t)s->added, out);
+    struct stream_id first = {0};
+    if (length && stream_entry_at(s, 0, &p)) first = stream_entry_id(&p);
+    put_id("recorded-first-entry-id", first, out);
+}
+
+/* Of a group, or of one of its consumers: whose name is then left out. */
+static void put_pending(struct stream *s, const struct stream_group *g, uint64_t of, uint64_t most,
+                        struct reply *out)
+{
+    struct stream_pending p;
+    struct stream_consumer c = {0};
+    struct elements_place at = {0};
+    struct stream_span all = pending_of(s, of);
+    put_i64("pel-count", (int64_t)all.count, out);
+    reply_bulk_str(out, "pending");
+    if (most && all.count > most) all.count = most;
+    reply_array(out, all.count);
+    for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++) {
+        if (of != g->number) (void)stream_pending_find(s, g, p.id, &p);
+        reply_array(out, of == g->number ? 4 : 3);
+        stream_reply_id(p.id, out);
+        if (of == g->number &&
+            (c.number == p.consumer || stream_consumer_numbered(s, p.consumer, &c)))
+            reply_bulk(out, c.name);
+        reply_i64(out, p.since_ms);
+        reply_i64(out, (int64_t)p.times);
+    }
+}
+
+static void put_group(struct stream *s, const struct stream_group *g, uint64_t most,
+                      struct reply *out)
+{
+    struct stream_consumer c;
+    struct stream_span all = stream_consumers(s, g);
+    reply_map(out, 7);
+    put_name(g->name, out);
+    put_id("last-delivered-id", g->last, out);
+    put_lag(s, g, out);
+    put_pending(s, g, g->number, most, out);
+    reply_bulk_str(out, "consumers");
+    reply_array(out, all.count);
+    for (uint64_t i = 0; i < all.count && stream_consumer_at(s, all.rank + i, &c); i++) {
+        reply_map(out, 5);
+        put_name(c.name, out);
+        put_i64("seen-time", c.seen_ms, out);
+        put_i64("active-time", c.active_ms ? c.active_ms : -1, out);
+        put_pending(s, g, c.number, most, out);
+    }
+}
+
+/* `most` 0: all */
+static void put_full(struct stream *s, uint64_t most, struct reply *out)
+{
+    struct stream_group g;
+    struct stream_span entries = {.count = stream_length(s)}, all = stream_groups(s);
+    if (most && entries.count > most) entries.count = most;
+    reply_map(out, 9);
+    put_stream(s, out);
+    reply_bulk_str(out, "entries");
+    stream_reply_span(s, entries, false, out);
+    reply_bulk_str(out, "groups");
+    reply_array(out, all.count);
+    for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++)
+        put_group(s, &g, most, out);
+}
+
+/* XINFO STREAM key [FULL [COUNT count]] */
+void stream_info_stream(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    int64_t most = 10;
+    bool full = a->count > 3 && bytes_equal_nocase(a->v[3], "full");
+    bool counted = full && a->count == 6 && bytes_equal_nocase(a->v[4], "count");
+    if (!info_open(v, a, &s, out)) return;
+    if (a->count > 3 && !(full && a->count == 4) && !counted) {
+        reply_errorf(out,
+                     "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XINFO "
+                     "HELP.",
+                     TEXT(a->v[1]));
+    } else if (counted && !bytes_to_i64(a->v[5], &most)) {
+        reply_error(out, ERR_NOT_INTEGER);
+    } else if (full) {
+        put_full(&s, most < 0 ? 10 : (uint64_t)most, out);
+    } else {
+        reply_map(out, 10);
+        put_stream(&s, out);
+        put_i64("groups", (int64_t)stream_groups(&s).count, out);
+        put_entry("first-entry", &s, false, out);
+        put_entry("last-entry", &s, true, out);
+    }
+    stream_end(&s);
+}

@@ -1,0 +1,301 @@
+/* XREAD and XREADGROUP: what came after an id in some streams; and what a group of consumers has
+ * not got yet, or one of them has not acknowledged. */
+#include "base/mutant.h"
+#include "redis/command/args.h"
+#include "redis/command/blocking.h"
+#include "redis/encoding/stream_rows.h"
+#include "redis/command/tables.h"
+
+struct read {
+    bool by_group, noack;
+    struct bytes group, consumer;
+    int64_t count; /* 0: all */
+    const struct bytes *keys, *ids;
+    uint32_t streams;
+};
+
+/* ---- arguments ---- */
+
+/* How many arguments an option has behind it; -1: it is none. */
+static int option_size(struct bytes word)
+{
+    if (bytes_equal_nocase(word, "count") || bytes_equal_nocase(word, "block")) return 1;
+    if (bytes_equal_nocase(word, "group")) return 2;
+    return bytes_equal_nocase(word, "noack") ? 0 : -1;
+}
+
+bool stream_read_shape(const struct cmd_args *a, struct stream_read_shape *s)
+{
+    uint32_t i = 1;
+    *s = (struct stream_read_shape){.block_ms = -1};
+    for (int size; i < a->count && (size = option_size(a->v[i])) >= 0; i += 1 + (uint32_t)size) {
+        if (i + (uint32_t)size >= a->count) return false;
+        if (bytes_equal_nocase(a->v[i], "group")) s->group = a->v[i + 1];
+        if (bytes_equal_nocase(a->v[i], "block") && !bytes_to_i64(a->v[i + 1], &s->block_ms))
+            return false;
+    }
+    if (i + 1 >= a->count || !bytes_equal_nocase(a->v[i], "streams")) return false;
+    s->first = i + 1;
+    s->streams = (a->count - s->first) / 2;
+    return true;
+}
+
+/* The first half of what follows STREAMS. */
+static bool read_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
+                      void *ctx)
+{
+    struct stream_read_shape s;
+    if (!stream_read_shape(a, &s)) return false;
+    for (uint32_t i = s.first; i < s.first + (a->count - s.first + 1) / 2; i++) each(ctx, a->v[i]);
+    return true;
+}
+
+static bool check_block(struct bytes ms, struct reply *out)
+{
+    int64_t n;
+    if (!bytes_to_i64(ms, &n))
+        reply_error(out, "ERR timeout is not an integer or out of range");
+    else if (n < 0)
+        reply_error(out, "ERR timeout is negative");
+    else
+        return true;
+    return false;
+}
+
+/* The option at argument i, which has all that belongs to it. */
+static bool parse_option(const struct cmd_args *a, uint32_t i, struct read *r, struct reply *out)
+{
+    bool group = bytes_equal_nocase(a->v[i], "group");
+    if (bytes_equal_nocase(a->v[i], "block")) return check_block(a->v[i + 1], out);
+    if (bytes_equal_nocase(a->v[i], "count")) {
+        if (!bytes_to_i64(a->v[i + 1], &r->count)) return reply_error(out, ERR_NOT_INTEGER), false;
+        if (r->count < 0) r->count = 0;
+        return true;
+    }
+    if (!r->by_group) {
+        reply_errorf(out,
+                     "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
+                     group ? "GROUP" : "NOACK");
+        return false;
+    }
+    if (group) {
+        r->group = a->v[i + 1];
+        r->consumer = a->v[i + 2];
+    } else {
+        r->noack = true;
+    }
+    return true;
+}
+
+static bool parse_read(const struct cmd_args *a, struct read *r, struct reply *out)
+{
+    uint32_t i = 1;
+    for (; i < a->count; i++) {
+        int size = option_size(a->v[i]);
+        if (i + 1 < a->count && bytes_equal_nocase(a->v[i], "streams")) break;
+        if (size < 0 || i + (uint32_t)size >= a->count) return reply_error(out, ERR_SYNTAX), false;
+        if (!parse_option(a, i, r, out)) return false;
+        i += (uint32_t)size;
+    }
+    if (i == a->count) return reply_error(out, ERR_SYNTAX), false;
+    uint32_t rest = a->count - i - 1;
+    r->streams = rest / 2;
+    r->keys = a->v + i + 1;
+    r->ids = r->keys + r->streams;
+    if (rest % 2)
+        reply_error(out, "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' "
+                         "must be specified.");
+    else if (r->by_group && !r->group.data)
+        reply_error(out, "ERR Missing GROUP option for XREADGROUP");
+    else
+        return true;
+    return false;
+}
+
+/* After which id a stream is to be read; STREAM_ID_MAX: >, what is new to the group. */
+static bool parse_after(const struct read *r, const struct stream *s, struct bytes text,
+                        struct stream_id *after, struct reply *out)
+{
+    bool last = bytes_equal(text, BYTES("$")), new = bytes_equal(text, BYTES(">"));
+    *after = new ? STREAM_ID_MAX : s->last;
+    if (last && r->by_group)
+        reply_error(out, "ERR The $ ID is meaningless in the context of XREADGROUP: you want to "
+                         "read the history of this consumer by specifying a proper ID, or use the "
+                         "> ID to get new messages. The $ ID would just return an empty result "
+                         "set.");
+    else if (new && !r->by_group)
+        reply_error(out, "ERR The > ID can be specified only when calling XREADGROUP using the "
+                         "GROUP <group> <consumer> option.");
+    else
+        return last || new || stream_id_parse(text, 0, after, out);
+    return false;
+}
+
+/* False: answered, or missed. */
+static bool check_stream(struct view *v, const struct read *r, uint32_t i, struct stream_id *after,
+                         struct reply *out)
+{
+    struct stream s;
+    struct stream_group g;
+    if (!stream_get(v, r->keys[i], &s, out)) return false;
+    bool sound = !r->by_group || stream_group_find(&s, r->group, &g);
+    if (!sound)
+        reply_errorf(out,
+                     "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP "
+                     "option",
+                     (int)r->keys[i].size, (const char *)r->keys[i].data, (int)r->group.size,
+                     (const char *)r->group.data);
+    else
+        sound = parse_after(r, &s, r->ids[i], after, out);
+    stream_end(&s);
+    return sound;
+}
+
+/* ---- reading ---- */
+
+static struct stream_span at_most(struct stream_span span, int64_t count)
+{
+    if (count && span.count > (uint64_t)count) span.count = (uint64_t)count;
+    return span;
+}
+
+static struct stream_span behind(const struct read *r, struct stream *s, struct stream_id after)
+{
+    struct stream_span span = {0};
+    if (stream_id_up(&after)) span = stream_between(s, after, STREAM_ID_MAX);
+    return at_most(span, r->count);
+}
+
+static void reply_key(struct bytes key, struct reply *out)
+{
+    if (out->version < 3) reply_array(out, 2);
+    reply_bulk(out, key);
+}
+
+/* The consumer as it is from now on. */
+static void see_consumer(const struct read *r, struct stream *s, const struct stream_group *g,
+                         struct stream_consumer *c)
+{
+    (void)stream_consumer_find(s, g, r->consumer, c);
+    c->seen_ms = c->active_ms = s->c.rows.view->now_ms;
+    stream_consumer_put(s, g, c);
+}
+
+/* Entries that nobody of the group has got. */
+static void deliver(const struct read *r, struct stream *s, struct stream_group *g,
+                    struct stream_span span, struct reply *out)
+{
+    struct stream_consumer c;
+    struct elements_place p;
+    see_consumer(r, s, g, &c);
+    reply_array(out, span.count);
+    for (uint64_t i = 0; i < span.count && stream_entry_at(s, span.rank + i, &p); i++) {
+        struct stream_id id = stream_entry_id(&p);
+        stream_reply_entry(&p, out);
+        stream_group_reads(s, g, id);
+        if (!r->noack)
+            stream_pending_put(s, g,
+                               &(struct stream_pending){id, c.number, s->c.rows.view->now_ms, 1});
+    }
+    if (!MUTANT(MUTANT_STREAM_LAST)) stream_group_put(s, g);
+}
+
+/* What the consumer got after this id, and has not acknowledged. */
+static void deliver_again(const struct read *r, struct stream *s, const struct stream_group *g,
+                          struct stream_id after, struct reply *out)
+{
+    struct stream_consumer c;
+    struct stream_pending p;
+    struct elements_place place;
+    see_consumer(r, s, g, &c);
+    (void)stream_id_up(&after);
+    struct stream_span span = at_most(stream_pending(s, c.number, after, STREAM_ID_MAX), r->count);
+    reply_array(out, span.count);
+    for (uint64_t i = 0; i < span.count && stream_pending_at(s, span.rank + i, &p); i++) {
+        if (stream_find(s, p.id, &place)) {
+            stream_reply_entry(&place, out);
+            (void)stream_pending_find(s, g, p.id, &p);
+            p.since_ms = s->c.rows.view->now_ms;
+            p.times++;
+            stream_pending_put(s, g, &p);
+        } else {
+            reply_array(out, 2);
+            stream_reply_id(p.id, out);
+            reply_nil_array(out);
+        }
+    }
+}
+
+/* Stream i's part of the answer; false: it has none. */
+static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct stream_id after,
+                        struct reply *out)
+{
+    struct stream s;
+    struct stream_group g = {0};
+    if (!stream_get(v, r->keys[i], &s, out)) return false;
+    if (r->by_group) (void)stream_group_find(&s, r->group, &g);
+    bool again = r->by_group && stream_id_compare(after, STREAM_ID_MAX) != 0;
+    struct stream_span span = {0};
+    if (!again) span = behind(r, &s, r->by_group ? g.last : after);
+    if (again || span.count) reply_key(r->keys[i], out);
+    if (again)
+        deliver_again(r, &s, &g, after, out);
+    else if (span.count && r->by_group)
+        deliver(r, &s, &g, span, out);
+    else if (span.count)
+        stream_reply_span(&s, span, false, out);
+    stream_end(&s);
+    return again || span.count;
+}
+
+/* All checks come before the first stream is read, for that may write. */
+static void read_streams(struct view *v, const struct cmd_args *a, bool by_group, struct reply *out)
+{
+    struct read r = {.by_group = by_group};
+    struct buf ids = {0};
+    struct stream_id after;
+    bool sound = parse_read(a, &r, out);
+    for (uint32_t i = 0; sound && i < r.streams; i++) {
+        sound = check_stream(v, &r, i, &after, out);
+        buf_append(&ids, &after, sizeof after);
+    }
+    size_t from = out->out->size, answers = 0;
+    for (uint32_t i = 0; sound && i < r.streams; i++) {
+        memcpy(&after, ids.data + i * sizeof after, sizeof after);
+        answers += read_stream(v, &r, i, after, out);
+    }
+    size_t end = out->out->size;
+    if (sound && answers) {
+        out->version < 3 ? reply_array(out, answers) : reply_map(out, answers);
+        reply_lift(out, end, from);
+    } else if (sound) {
+        reply_nil_array(out);
+    }
+    buf_deinit(&ids);
+}
+
+static void cmd_xread(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    read_streams(v, a, false, out);
+}
+
+static void cmd_xreadgroup(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    read_streams(v, a, true, out);
+}
+
+#define KEYS .first = 1, .last = 1, .step = 1, .keys = read_keys, .group = "stream"
+
+const struct command stream_read_commands[] = {
+    {"xread", NULL, -4, CMD_READONLY, KEYS, .fn = cmd_xread, .awaits = 's', .since = "5.0.0",
+     .complexity = "O(log N + M) where M is the number of entries returned",
+     .summary = "Returns the entries that came after an id, of some streams; may wait for one",
+     .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"},
+    {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .awaits = 'g', .since = "5.0.0",
+     .complexity = "O(M log N) where M is the number of entries returned",
+     .summary = "Gives a consumer entries that are new to its group, or again what it has not "
+                "acknowledged; may wait for one",
+     .syntax = "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key "
+               "...] id [id ...]"},
+};
+const size_t stream_read_command_count = sizeof stream_read_commands / sizeof *stream_read_commands;

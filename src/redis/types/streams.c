@@ -1,0 +1,471 @@
+/* Streams: adding entries, reading and removing them. What a stream is made of stands in
+ * stream_rows.h; XREAD in stream_read.c, groups of consumers in stream_groups.c. */
+#include "base/hash.h"
+#include "redis/command/args.h"
+#include "redis/encoding/stream_rows.h"
+#include "redis/command/tables.h"
+
+/* ---- trimming ---- */
+
+#define TRIM_STEP 100 /* with ~, so many entries go at a time, or all */
+
+enum trim_by { TRIM_NOTHING, TRIM_LENGTH, TRIM_ID };
+
+struct trim {
+    enum trim_by by;
+    bool roughly, limited;
+    int64_t length, limit; /* limit 0: none */
+    struct stream_id least;
+    bool has_policy;
+    enum stream_policy policy;
+};
+
+/* MAXLEN or MINID at argument *i, with what belongs to it; *i is then the last of that. */
+static bool parse_threshold(const struct cmd_args *a, uint32_t *i, struct trim *t,
+                            struct reply *out)
+{
+    bool by_length = bytes_equal_nocase(a->v[*i], "maxlen");
+    uint32_t value = *i + 1;
+    if (t->by) {
+        reply_error(out, "ERR syntax error, MAXLEN and MINID options at the same time are not "
+                         "compatible");
+        return false;
+    }
+    t->roughly = value + 1 < a->count && bytes_equal(a->v[value], BYTES("~"));
+    if (t->roughly || (value + 1 < a->count && bytes_equal(a->v[value], BYTES("=")))) value++;
+    *i = value;
+    t->by = by_length ? TRIM_LENGTH : TRIM_ID;
+    if (!by_length) return stream_id_parse(a->v[value], 0, &t->least, out);
+    if (!bytes_to_i64(a->v[value], &t->length)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (t->length >= 0) return true;
+    reply_error(out, "ERR The MAXLEN argument must be >= 0.");
+    return false;
+}
+
+/* An option of XADD and XTRIM at argument *i. *known: false if it is none of these. */
+static bool parse_trim(const struct cmd_args *a, uint32_t *i, struct trim *t, bool *known,
+                       struct reply *out)
+{
+    bool more = *i + 1 < a->count;
+    *known = true;
+    if (stream_policy_parse(a->v[*i], &t->policy)) {
+        if (t->has_policy) reply_error(out, ERR_SYNTAX);
+        return !t->has_policy && (t->has_policy = true);
+    }
+    if (more && (bytes_equal_nocase(a->v[*i], "maxlen") || bytes_equal_nocase(a->v[*i], "minid")))
+        return parse_threshold(a, i, t, out);
+    *known = more && bytes_equal_nocase(a->v[*i], "limit");
+    if (!*known) return true;
+    if (!bytes_to_i64(a->v[++*i], &t->limit)) return reply_error(out, ERR_NOT_INTEGER), false;
+    t->limited = true;
+    if (t->limit >= 0) return true;
+    reply_error(out, "ERR The LIMIT argument must be >= 0.");
+    return false;
+}
+
+static bool check_trim(struct trim *t, bool needed, struct reply *out)
+{
+    if (t->limit && !t->by)
+        reply_error(out, "ERR syntax error, LIMIT cannot be used without specifying a trimming "
+                         "strategy");
+    else if (needed && !t->by)
+        reply_error(out, "ERR syntax error, XTRIM must be called with a trimming strategy");
+    else if (t->limited && !t->roughly)
+        reply_error(out, "ERR syntax error, LIMIT cannot be used without the special ~ option");
+    else
+        return true;
+    return false;
+}
+
+/* How many of the first entries are to go. */
+static uint64_t surplus(struct stream *s, const struct trim *t)
+{
+    uint64_t length = stream_length(s), limit = t->limited ? (uint64_t)t->limit : 100 * TRIM_STEP,
+             n = 0;
+    struct stream_id last = t->least;
+    if (t->by == TRIM_LENGTH && length > (uint64_t)t->length) n = length - (uint64_t)t->length;
+    if (t->by == TRIM_ID && stream_id_down(&last))
+        n = stream_between(s, (struct stream_id){0}, last).count;
+    if (!t->roughly) return n;
+    if (n < length) n -= n % TRIM_STEP;
+    return limit && n > limit ? limit - limit % TRIM_STEP : n;
+}
+
+static uint64_t trim(struct stream *s, const struct trim *t)
+{
+    struct elements_place p;
+    struct stream_id erased = s->erased;
+    uint64_t n = surplus(s, t), kept = 0;
+    if (n) events_note(s->c.rows.view, EVENT_TRIMMED, s->c.o.key);
+    if (t->policy == STREAM_KEEPREF) {
+        stream_remove(s, 0, n);
+        return n;
+    }
+    for (uint64_t i = 0; i < n && stream_entry_at(s, kept, &p); i++)
+        kept += stream_erase(s, stream_entry_id(&p), t->policy) == 2;
+    if (!kept) s->erased = erased; /* else there is a gap */
+    return n - kept;
+}
+
+/* XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED] */
+static void cmd_xtrim(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct trim t = {0};
+    for (uint32_t i = 2; i < a->count; i++) {
+        bool known;
+        if (!parse_trim(a, &i, &t, &known, out)) return;
+        if (!known) return reply_error(out, ERR_SYNTAX);
+    }
+    if (!check_trim(&t, true, out) || !stream_get(v, a->v[1], &s, out)) return;
+    reply_i64(out, (int64_t)trim(&s, &t));
+    stream_end(&s);
+}
+
+/* ---- adding ---- */
+
+struct add {
+    struct trim trim;
+    bool there; /* NOMKSTREAM */
+    bool any_id, any_seq;
+    struct stream_id id;
+    uint32_t fields; /* the first one's argument */
+    struct stream_token once;
+    bool has_token, makes_token;
+    uint64_t token[2]; /* the made one */
+};
+
+/* IDMP producer-id idempotent-id, or IDMPAUTO producer-id at argument *i, which is then the last of
+ * that. */
+static bool parse_once(const struct cmd_args *a, uint32_t *i, struct add *add, struct reply *out)
+{
+    const char *error = NULL;
+    bool makes = bytes_equal_nocase(a->v[*i], "idmpauto");
+    if (add->has_token) {
+        error = "ERR IDMP/IDMPAUTO specified multiple times";
+    } else if (*i + (makes ? 1 : 2) >= a->count) {
+        error = ERR_SYNTAX;
+    } else {
+        add->has_token = true;
+        add->makes_token = makes;
+        add->once.producer = a->v[++*i];
+        if (!makes) add->once.token = a->v[++*i];
+        if (!add->once.producer.size)
+            error = makes ? "ERR IDMPAUTO requires a non-empty producer ID"
+                          : "ERR IDMP requires a non-empty producer ID";
+        else if (!makes && !add->once.token.size)
+            error = "ERR IDMP requires a non-empty idempotent ID";
+    }
+    if (error) reply_error(out, error);
+    return !error;
+}
+
+/* A token made of the fields and their values, in whatever order they are. */
+static void make_token(const struct cmd_args *a, struct add *add)
+{
+    struct buf pair = {0};
+    for (uint32_t i = add->fields; i < a->count; i += 2) {
+        buf_clear(&pair);
+        buf_blob(&pair, a->v[i]);
+        buf_blob(&pair, a->v[i + 1]);
+        for (unsigned n = 0; n < 2; n++) add->token[n] += hash64(buf_bytes(&pair), n);
+    }
+    buf_deinit(&pair);
+    add->once.token = bytes_of(add->token, sizeof add->token);
+}
+
+static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *out)
+{
+    uint32_t i = 2;
+    bool known;
+    *add = (struct add){0};
+    for (; i < a->count; i++) {
+        add->any_id = bytes_equal(a->v[i], BYTES("*"));
+        if (add->any_id) break;
+        if (!parse_trim(a, &i, &add->trim, &known, out)) return false;
+        if (known) continue;
+        if (bytes_equal_nocase(a->v[i], "nomkstream")) {
+            add->there = true;
+            continue;
+        }
+        if (bytes_equal_nocase(a->v[i], "idmp") || bytes_equal_nocase(a->v[i], "idmpauto")) {
+            if (!parse_once(a, &i, add, out)) return false;
+            continue;
+        }
+        if (!stream_id_parse_any(a->v[i], &add->id, &add->any_seq, out)) return false;
+        break;
+    }
+    if (!check_trim(&add->trim, false, out)) return false;
+    add->fields = i + 1;
+    if (a->count < add->fields + 2 || (a->count - add->fields) % 2) {
+        reply_error(out, "ERR wrong number of arguments for 'xadd' command");
+        return false;
+    }
+    if (add->has_token && !add->any_id)
+        reply_error(out, "ERR IDMP/IDMPAUTO can be used only with auto-generated IDs");
+    else if (!add->any_id && !add->any_seq && stream_id_is_zero(add->id))
+        reply_error(out, "ERR The ID specified in XADD must be greater than 0-0");
+    else
+        return true;
+    return false;
+}
+
+/* The id that the new entry gets. False: answered. */
+static bool choose_id(const struct stream *s, struct add *add, int64_t now_ms, struct reply *out)
+{
+    struct stream_id next = s->last;
+    if (!stream_id_up(&next)) {
+        reply_error(out, "ERR The stream has exhausted the last possible ID, unable to add more "
+                         "items");
+        return false;
+    }
+    if (add->any_id) {
+        add->id = (struct stream_id){.ms = (uint64_t)now_ms};
+        if (add->id.ms <= s->last.ms) add->id = next;
+    } else if (add->any_seq && add->id.ms == next.ms) {
+        add->id = next;
+    }
+    if (stream_id_compare(add->id, s->last) > 0) return true;
+    reply_error(out, "ERR The ID specified in XADD is equal or smaller than the target stream top "
+                     "item");
+    return false;
+}
+
+/* XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer-id | IDMP producer-id
+ * idempotent-id] [<MAXLEN | MINID> [= | ~] threshold [LIMIT
+ * count]] <* | id> field value [field value ...] */
+static void cmd_xadd(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct add add;
+    struct buf fields = {0};
+    if (!parse_add(a, &add, out) || !stream_get(v, a->v[1], &s, out)) return;
+    if (add.makes_token) make_token(a, &add);
+    if (add.there && !s.there) {
+        reply_nil(out);
+    } else if (add.has_token && stream_once_find(&s, &add.once, &add.id)) {
+        stream_reply_id(add.id, out);
+    } else if (choose_id(&s, &add, v->now_ms, out)) {
+        for (uint32_t i = add.fields; i < a->count; i++) buf_blob(&fields, a->v[i]);
+        stream_append(&s, add.id, buf_bytes(&fields));
+        if (add.has_token) stream_once_put(&s, &add.once);
+        (void)trim(&s, &add.trim);
+        stream_reply_id(add.id, out);
+        buf_deinit(&fields);
+    }
+    stream_end(&s);
+}
+
+/* ---- reading ---- */
+
+static void cmd_xlen(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    if (!stream_get(v, a->v[1], &s, out)) return;
+    reply_i64(out, (int64_t)stream_length(&s));
+    stream_end(&s);
+}
+
+/* key start end [COUNT count]; with `back`, end comes first. */
+static void range(struct view *v, const struct cmd_args *a, bool back, struct reply *out)
+{
+    struct stream s;
+    struct stream_id from, to;
+    int64_t count = INT64_MAX;
+    if (!stream_id_parse_start(a->v[back ? 3 : 2], &from, out) ||
+        !stream_id_parse_end(a->v[back ? 2 : 3], &to, out))
+        return;
+    for (uint32_t i = 4; i < a->count; i += 2) {
+        if (i + 1 == a->count || !bytes_equal_nocase(a->v[i], "count"))
+            return reply_error(out, ERR_SYNTAX);
+        if (!bytes_to_i64(a->v[i + 1], &count)) return reply_error(out, ERR_NOT_INTEGER);
+    }
+    if (!stream_get(v, a->v[1], &s, out)) return;
+    if (s.there && count <= 0) {
+        reply_nil_array(out);
+    } else {
+        struct stream_span span = stream_between(&s, from, to);
+        uint64_t most = (uint64_t)count;
+        if (span.count > most) {
+            if (back) span.rank += span.count - most;
+            span.count = most;
+        }
+        stream_reply_span(&s, span, back, out);
+    }
+    stream_end(&s);
+}
+
+static void cmd_xrange(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, false, out);
+}
+
+static void cmd_xrevrange(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, true, out);
+}
+
+/* ---- removing ---- */
+
+/* XDEL key id [id ...] */
+static void cmd_xdel(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct stream_id id;
+    int64_t removed = 0;
+    if (!stream_get(v, a->v[1], &s, out)) return;
+    bool sound = true;
+    for (uint32_t i = 2; i < a->count && s.there && sound; i++)
+        sound = stream_id_parse(a->v[i], 0, &id, out);
+    for (uint32_t i = 2; i < a->count && s.there && sound; i++) {
+        (void)stream_id_parse(a->v[i], 0, &id, NULL);
+        removed += stream_erase(&s, id, STREAM_KEEPREF) == 1;
+    }
+    if (sound) reply_i64(out, removed);
+    stream_end(&s);
+}
+
+/* ---- setting what it knows of itself ---- */
+
+struct known {
+    struct stream_id last, erased;
+    int64_t added; /* -1: as it is */
+};
+
+static bool parse_known(const struct cmd_args *a, struct known *k, struct reply *out)
+{
+    *k = (struct known){.added = -1};
+    if (!stream_id_parse(a->v[2], 0, &k->last, out)) return false;
+    for (uint32_t i = 3; i < a->count; i += 2) {
+        bool more = i + 1 < a->count;
+        if (more && bytes_equal_nocase(a->v[i], "entriesadded")) {
+            if (!bytes_to_i64(a->v[i + 1], &k->added))
+                return reply_error(out, ERR_NOT_INTEGER), false;
+            if (k->added < 0) return reply_error(out, "ERR entries_added must be positive"), false;
+        } else if (more && bytes_equal_nocase(a->v[i], "maxdeletedid")) {
+            if (!stream_id_parse(a->v[i + 1], 0, &k->erased, out)) return false;
+            if (stream_id_compare(k->last, k->erased) >= 0) continue;
+            reply_error(out, "ERR The ID specified in XSETID is smaller than the provided "
+                             "max_deleted_entry_id");
+            return false;
+        } else {
+            return reply_error(out, ERR_SYNTAX), false;
+        }
+    }
+    return true;
+}
+
+static bool check_known(struct stream *s, const struct known *k, struct reply *out)
+{
+    struct elements_place p;
+    uint64_t length = stream_length(s);
+    if (!s->there)
+        reply_error(out, ERR_NO_KEY);
+    else if (length && (!stream_entry_at(s, length - 1, &p) ||
+                        stream_id_compare(k->last, stream_entry_id(&p)) < 0))
+        reply_error(out, "ERR The ID specified in XSETID is smaller than the target stream top "
+                         "item");
+    else if (k->added >= 0 && length > (uint64_t)k->added)
+        reply_error(out, "ERR The entries_added specified in XSETID is smaller than the target "
+                         "stream length");
+    else
+        return true;
+    return false;
+}
+
+/* XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id] */
+static void cmd_xsetid(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    struct known k;
+    if (!parse_known(a, &k, out) || !stream_get(v, a->v[1], &s, out)) return;
+    if (check_known(&s, &k, out)) {
+        s.last = k.last;
+        if (k.added >= 0) s.added = (uint64_t)k.added;
+        if (!stream_id_is_zero(k.erased)) s.erased = k.erased;
+        reply_ok(out);
+    }
+    stream_end(&s);
+}
+
+/* A number between 1 and `most` behind an option. */
+static bool parse_setting(struct bytes text, const char *name, uint64_t most, uint64_t *n,
+                          struct reply *out)
+{
+    int64_t value;
+    if (!bytes_to_i64(text, &value)) return reply_error(out, ERR_NOT_INTEGER), false;
+    *n = (uint64_t)value;
+    if (value >= 1 && *n <= most) return true;
+    reply_errorf(out, "ERR %s must be between 1 and %u", name, (unsigned)most);
+    return false;
+}
+
+/* XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]: what changes them forgets all tokens.
+ */
+static void cmd_xcfgset(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct stream s;
+    uint64_t seconds = 0, most = 0;
+    for (uint32_t i = 2; i < a->count; i += 2) {
+        bool more = i + 1 < a->count;
+        if (more && bytes_equal_nocase(a->v[i], "idmp-duration")) {
+            if (!parse_setting(a->v[i + 1], "IDMP-DURATION", 86400, &seconds, out)) return;
+        } else if (more && bytes_equal_nocase(a->v[i], "idmp-maxsize")) {
+            if (!parse_setting(a->v[i + 1], "IDMP-MAXSIZE", 10000, &most, out)) return;
+        } else {
+            return reply_error(out, ERR_SYNTAX);
+        }
+    }
+    if (!stream_get(v, a->v[1], &s, out)) return;
+    if (!s.there) {
+        reply_error(out, ERR_NO_KEY);
+    } else {
+        if (!seconds) seconds = s.once_s;
+        if (!most) most = s.once_most;
+        if (seconds != s.once_s || most != s.once_most) stream_once_clear(&s);
+        s.once_s = seconds;
+        s.once_most = most;
+        reply_ok(out);
+    }
+    stream_end(&s);
+}
+
+/* ---- rows ---- */
+
+#define KEY .first = 1, .last = 1, .step = 1, .group = "stream"
+
+const struct command streams_commands[] = {
+    {"xadd", NULL, -5, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_xadd, .since = "5.0.0",
+     .complexity = "O(log N), and O(M) where M is the number of entries trimmed",
+     .summary = "Adds an entry to a stream, which is made if it is not there",
+     .syntax =
+         "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer-id | IDMP producer-id "
+         "idempotent-id] [<MAXLEN | MINID> [= | ~] threshold "
+         "[LIMIT count]] <* | id> field value [field value ...]"},
+    {"xcfgset", NULL, -4, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xcfgset, .since = "8.6.0",
+     .complexity = "O(log N)",
+     .summary = "Sets for how long, and how many, idempotent ids of a producer are remembered",
+     .syntax = "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"},
+    {"xdel", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_xdel, .since = "5.0.0",
+     .complexity = "O(log N) for each entry",
+     .summary = "Removes entries, and returns how many were there", .syntax = "key id [id ...]"},
+    {"xlen", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_xlen, .since = "5.0.0",
+     .complexity = "O(1)", .summary = "Returns the number of entries", .syntax = "key"},
+    {"xrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_xrange, .since = "5.0.0",
+     .complexity = "O(log N + M) where M is the number of entries returned",
+     .summary = "Returns the entries between two ids", .syntax = "key start end [COUNT count]"},
+    {"xrevrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_xrevrange, .since = "5.0.0",
+     .complexity = "O(log N + M) where M is the number of entries returned",
+     .summary = "Returns the entries between two ids, the last one first",
+     .syntax = "key end start [COUNT count]"},
+    {"xsetid", NULL, -3, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_xsetid,
+     .since = "5.0.0", .complexity = "O(log N)",
+     .summary = "Sets what a stream knows of itself: its last id, and how many entries there ever "
+                "were",
+     .syntax = "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]"},
+    {"xtrim", NULL, -4, CMD_WRITE, KEY, .fn = cmd_xtrim, .since = "5.0.0",
+     .complexity = "O(log N + M) where M is the number of entries removed",
+     .summary = "Removes the first entries, up to a length or an id",
+     .syntax = "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]"},
+};
+const size_t streams_command_count = sizeof streams_commands / sizeof *streams_commands;

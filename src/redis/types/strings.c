@@ -1,0 +1,496 @@
+/* Strings: SET and its family, counters, pieces of strings. LCS is in lcs.c, INCREX in increx.c. */
+#include "redis/types/lcs.h"
+#include "base/assert.h"
+#include "redis/encoding/string_value.h"
+#include "redis/types/increx.h"
+#include "redis/types/set_options.h"
+#include "redis/command/tables.h"
+
+#include <math.h>
+#include <stdio.h>
+
+/* ---- SET and its family ---- */
+
+/* False: the view missed. */
+static bool reply_string(struct view *v, struct reply *out, const struct object *o)
+{
+    if (o->type == OBJECT_NONE)
+        reply_nil(out);
+    else
+        content_reply(v, o, 0, content_size(o), out);
+    return !v->missed;
+}
+
+static void strings_set(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    const unsigned allowed = SET_TIMES | SET_CONDITIONS | SET_GET | SET_KEEPTTL;
+    struct set_options opt;
+    struct object o;
+    int64_t expire_ms = -1;
+
+    if (!set_options_parse(a, 3, allowed, &opt, out)) return;
+    if ((opt.given & SET_TIMES) && !set_options_expiry(v, &opt, "set", &expire_ms, out)) return;
+    if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
+    bool compares = opt.given & (SET_GET | SET_COMPARES);
+    if (compares && o.type != OBJECT_NONE && o.type != OBJECT_STRING) {
+        reply_error(out, ERR_WRONGTYPE);
+        return;
+    }
+    bool set;
+    if (!set_options_hold(v, &o, &opt, &set)) return;
+    if (opt.given & SET_GET) {
+        if (!reply_string(v, out, &o)) return;
+    } else if (set) {
+        reply_ok(out);
+    } else {
+        reply_nil(out);
+    }
+    if (opt.given & SET_KEEPTTL) expire_ms = o.expire_ms;
+    if (set) content_put(v, &o, a->v[2], expire_ms);
+}
+
+static void strings_setnx(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
+    if (o.type == OBJECT_NONE) content_put(v, &o, a->v[2], -1);
+    reply_i64(out, o.type == OBJECT_NONE);
+}
+
+static void set_with_expiry(struct view *v, const struct cmd_args *a, struct reply *out,
+                            uint32_t option, const char *command)
+{
+    const struct set_options opt = {.given = option, .time = a->v[2]};
+    struct object o;
+    int64_t expire_ms;
+    if (!set_options_expiry(v, &opt, command, &expire_ms, out)) return;
+    if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
+    content_put(v, &o, a->v[3], expire_ms);
+    reply_ok(out);
+}
+
+static void strings_setex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    set_with_expiry(v, a, out, SET_EX, "setex");
+}
+
+static void strings_psetex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    set_with_expiry(v, a, out, SET_PX, "psetex");
+}
+
+static void strings_get(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    (void)reply_string(v, out, &o);
+}
+
+static void strings_getex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct set_options opt;
+    struct object o;
+    int64_t expire_ms = -1;
+
+    if (!set_options_parse(a, 2, SET_TIMES | SET_PERSIST, &opt, out)) return;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (o.type == OBJECT_NONE) {
+        reply_nil(out);
+        return;
+    }
+    if ((opt.given & SET_TIMES) && !set_options_expiry(v, &opt, "getex", &expire_ms, out)) return;
+    if (!reply_string(v, out, &o) || opt.given == 0) return;
+    if (expire_ms >= 0 && expire_ms <= v->now_ms)
+        object_delete(v, &o);
+    else if (expire_ms >= 0 || o.expire_ms >= 0)
+        object_set_expiry(v, &o, expire_ms);
+}
+
+static void strings_getdel(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (reply_string(v, out, &o)) object_delete(v, &o);
+}
+
+static void strings_getset(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (reply_string(v, out, &o)) content_put(v, &o, a->v[2], -1);
+}
+
+/* Deletes if the condition holds (an absent key: never). */
+static void strings_delex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct set_options opt;
+    struct object o;
+
+    if (!set_options_parse(a, 2, SET_COMPARES, &opt, out)) return;
+    if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
+    if (opt.given && o.type != OBJECT_NONE && o.type != OBJECT_STRING) {
+        reply_error(out, "ERR Key should be of string type if conditions are specified");
+        return;
+    }
+    bool deletes;
+    if (!set_options_hold(v, &o, &opt, &deletes)) return;
+    deletes &= o.type != OBJECT_NONE;
+    if (deletes) object_delete(v, &o);
+    reply_i64(out, deletes);
+}
+
+static void strings_delifeq(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    bool equal = false;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (o.type != OBJECT_NONE && !content_equals(v, &o, a->v[2], &equal)) return;
+    if (equal) object_delete(v, &o);
+    reply_i64(out, equal);
+}
+
+static void strings_digest(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    uint64_t digest;
+    char text[17];
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (o.type == OBJECT_NONE) {
+        reply_nil(out);
+        return;
+    }
+    if (!content_digest(v, &o, &digest)) return;
+    (void)snprintf(text, sizeof text, "%016llx", (unsigned long long)digest);
+    reply_bulk_str(out, text);
+}
+
+/* ---- several keys ---- */
+
+static void strings_mget(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    reply_array(out, a->count - 1);
+    for (uint32_t i = 1; i < a->count; i++) {
+        struct object o;
+        if (object_get(v, a->v[i], &o) == OBJECT_MISSED) return;
+        if (o.type != OBJECT_STRING)
+            reply_nil(out);
+        else if (!reply_string(v, out, &o))
+            return;
+    }
+}
+
+/* Sets every pair, in order: a key that is named twice has its last value. */
+static bool set_pairs(struct view *v, const struct cmd_args *a)
+{
+    for (uint32_t i = 1; i + 1 < a->count; i += 2) {
+        struct object o;
+        if (object_get(v, a->v[i], &o) == OBJECT_MISSED) return false;
+        content_put(v, &o, a->v[i + 1], -1);
+    }
+    return true;
+}
+
+static void strings_mset(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (a->count % 2 == 0)
+        reply_error(out, "ERR wrong number of arguments for 'mset' command");
+    else if (set_pairs(v, a))
+        reply_ok(out);
+}
+
+static void strings_msetnx(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    if (a->count % 2 == 0) {
+        reply_error(out, "ERR wrong number of arguments for 'msetnx' command");
+        return;
+    }
+    for (uint32_t i = 1; i < a->count; i += 2) {
+        struct object o;
+        if (object_get(v, a->v[i], &o) == OBJECT_MISSED) return;
+        if (o.type != OBJECT_NONE) {
+            reply_i64(out, 0);
+            return;
+        }
+    }
+    if (set_pairs(v, a)) reply_i64(out, 1);
+}
+
+/* False: one that is there, or one that is not, forbids it; or the view missed. */
+static bool pairs_allow(struct view *v, const struct cmd_args *pairs, const struct set_options *opt)
+{
+    bool hold = true;
+    for (uint32_t i = 0; hold && i < pairs->count; i += 2) {
+        struct object o;
+        if (object_get(v, pairs->v[i], &o) == OBJECT_MISSED || !set_options_hold(v, &o, opt, &hold))
+            return false;
+    }
+    return hold;
+}
+
+static void strings_msetex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct set_options opt;
+    int64_t keys, expire_ms = -1;
+
+    if (!bytes_to_i64(a->v[1], &keys) || keys < 1 || keys > INT32_MAX) {
+        reply_error(out, "ERR invalid numkeys value");
+        return;
+    }
+    if (keys > (a->count - 2) / 2) {
+        reply_error(out, "ERR wrong number of key-value pairs");
+        return;
+    }
+    struct cmd_args pairs = {a->v + 2, (uint32_t)keys * 2};
+    if (!set_options_parse(a, 2 + pairs.count, SET_TIMES | SET_KEEPTTL | SET_NX | SET_XX, &opt,
+                           out))
+        return;
+    if ((opt.given & SET_TIMES) && !set_options_expiry(v, &opt, "msetex", &expire_ms, out)) return;
+    bool set = pairs_allow(v, &pairs, &opt);
+    if (v->missed) return;
+    for (uint32_t i = 0; set && i < pairs.count; i += 2) {
+        struct object o;
+        if (object_get(v, pairs.v[i], &o) == OBJECT_MISSED) return;
+        content_put(v, &o, pairs.v[i + 1], opt.given & SET_KEEPTTL ? o.expire_ms : expire_ms);
+    }
+    reply_i64(out, set);
+}
+
+/* ---- pieces of strings ---- */
+
+static void strings_strlen(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    reply_i64(out, (int64_t)content_size(&o));
+}
+
+static void write_piece(struct view *v, const struct object *o, size_t offset, struct bytes piece,
+                        struct reply *out)
+{
+    size_t had = content_size(o), end = offset + piece.size;
+    if (end > COMMAND_VALUE_MAX)
+        reply_error(out, ERR_TOO_LARGE);
+    else if (content_write(v, o, offset, piece))
+        reply_i64(out, (int64_t)(end > had ? end : had));
+}
+
+static void strings_append(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    write_piece(v, &o, content_size(&o), a->v[2], out);
+}
+
+static void strings_setrange(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    int64_t offset;
+
+    if (!bytes_to_i64(a->v[2], &offset)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return;
+    }
+    if (offset < 0) {
+        reply_error(out, "ERR offset is out of range");
+        return;
+    }
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (a->v[3].size == 0)
+        reply_i64(out, (int64_t)content_size(&o));
+    else if (offset > COMMAND_VALUE_MAX)
+        reply_error(out, ERR_TOO_LARGE);
+    else
+        write_piece(v, &o, (size_t)offset, a->v[3], out);
+}
+
+/* Also SUBSTR. Negative places count from the end; what lies outside is cut off. */
+static void strings_getrange(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    int64_t start, end;
+
+    if (!bytes_to_i64(a->v[2], &start) || !bytes_to_i64(a->v[3], &end)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return;
+    }
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    int64_t size = (int64_t)content_size(&o);
+    bool crossed = start < 0 && end < 0 && start > end;
+    if (start < 0) start = start + size < 0 ? 0 : start + size;
+    if (end < 0) end = end + size < 0 ? 0 : end + size;
+    if (end >= size) end = size - 1;
+    if (crossed || start > end)
+        reply_bulk(out, (struct bytes){0});
+    else
+        content_reply(v, &o, (size_t)start, (size_t)(end - start + 1), out);
+}
+
+/* ---- counters ---- */
+
+/* A pure function of view and arguments, as every command: it may be run again after a miss, and
+ * every check comes before the first write, so an error leaves no trace. */
+static void add(struct view *v, struct bytes key, int64_t delta, struct reply *out)
+{
+    char text[REPLY_I64_MAX];
+    struct object o;
+    int64_t sum, old = 0;
+
+    if (object_get_typed(v, key, OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if (o.type != OBJECT_NONE && !bytes_to_i64(o.string, &old)) {
+        reply_error(out, ERR_NOT_INTEGER);
+        return;
+    }
+    if (__builtin_add_overflow(old, delta, &sum)) {
+        reply_error(out, ERR_OVERFLOW);
+        return;
+    }
+    object_put_string(v, &o, bytes_of(text, reply_format_i64(text, sum)), o.expire_ms);
+    reply_i64(out, sum);
+}
+
+static void strings_incr(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    add(v, a->v[1], 1, out);
+}
+
+static void strings_decr(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    add(v, a->v[1], -1, out);
+}
+
+static void strings_incrby(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    int64_t delta;
+    if (!bytes_to_i64(a->v[2], &delta))
+        reply_error(out, ERR_NOT_INTEGER);
+    else
+        add(v, a->v[1], delta, out);
+}
+
+static void strings_decrby(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    int64_t delta;
+    if (!bytes_to_i64(a->v[2], &delta))
+        reply_error(out, ERR_NOT_INTEGER);
+    else if (delta == INT64_MIN)
+        reply_error(out, "ERR decrement would overflow");
+    else
+        add(v, a->v[1], -delta, out);
+}
+
+static void strings_incrbyfloat(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    char text[REPLY_HUMAN_MAX];
+    struct object o;
+    long double old = 0, delta;
+
+    if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
+    if ((o.type != OBJECT_NONE && !bytes_to_double(o.string, &old)) ||
+        !bytes_to_double(a->v[2], &delta)) {
+        reply_error(out, ERR_NOT_FLOAT);
+        return;
+    }
+    if (isnan(old + delta) || isinf(old + delta)) {
+        reply_error(out, "ERR increment would produce NaN or Infinity");
+        return;
+    }
+    struct bytes sum = bytes_of(text, reply_format_human(text, old + delta));
+    object_put_string(v, &o, sum, o.expire_ms);
+    reply_bulk(out, sum);
+}
+
+/* ---- rows ---- */
+
+#define STRINGS(name, arity, flags, first, last, step, fn, since, complexity, summary, ...)        \
+    {                                                                                              \
+        name, NULL, arity, flags, first, last, step, CMD_SPREAD_NONE, fn, "string", since,         \
+            complexity, summary, __VA_ARGS__                                                       \
+    }
+#define WRITES_FAST (CMD_WRITE | CMD_DENYOOM | CMD_FAST)
+
+const struct command strings_commands[] = {
+    STRINGS("append", 3, WRITES_FAST, 1, 1, 1, strings_append, "2.0.0",
+            "O(N) where N is the length of the new value", "Append a value to a key", "key value"),
+    STRINGS("decr", 2, WRITES_FAST, 1, 1, 1, strings_decr, "1.0.0", "O(1)",
+            "Decrement the integer value of a key by one", "key"),
+    STRINGS("decrby", 3, WRITES_FAST, 1, 1, 1, strings_decrby, "1.0.0", "O(1)",
+            "Decrement the integer value of a key by the given number", "key decrement"),
+    STRINGS("delex", -2, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_delex, "8.4.0", "O(1)",
+            "Delete a key if its string value is, or is not, equal to the given one",
+            "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]"),
+    STRINGS("delifeq", 3, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_delifeq, "Valkey 9.0", "O(1)",
+            "Delete a key if its string value is equal to the given one", "key value"),
+    STRINGS("digest", 2, CMD_READONLY | CMD_FAST, 1, 1, 1, strings_digest, "8.4.0",
+            "O(N) where N is the length of the value",
+            "Get a digest of a key's value, for IFDEQ and IFDNE (XXH3, 64 bits, hexadecimal)",
+            "key"),
+    STRINGS("get", 2, CMD_READONLY | CMD_FAST, 1, 1, 1, strings_get, "1.0.0", "O(1)",
+            "Get the value of a key", "key"),
+    STRINGS("getdel", 2, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_getdel, "6.2.0", "O(1)",
+            "Get the value of a key and delete the key", "key"),
+    STRINGS("getex", -2, CMD_WRITE | CMD_FAST, 1, 1, 1, strings_getex, "6.2.0", "O(1)",
+            "Get the value of a key and optionally set its expiration",
+            "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT "
+            "unix-time-milliseconds | PERSIST]"),
+    STRINGS("getrange", 4, CMD_READONLY, 1, 1, 1, strings_getrange, "2.4.0",
+            "O(N) where N is the length of the value",
+            "Get a substring of the string stored at a key", "key start end"),
+    STRINGS("getset", 3, WRITES_FAST | CMD_STORES, 1, 1, 1, strings_getset, "1.0.0", "O(1)",
+            "Set the string value of a key and return its old value", "key value"),
+    STRINGS("incr", 2, WRITES_FAST, 1, 1, 1, strings_incr, "1.0.0", "O(1)",
+            "Increment the integer value of a key by one", "key"),
+    STRINGS("incrby", 3, WRITES_FAST, 1, 1, 1, strings_incrby, "1.0.0", "O(1)",
+            "Increment the integer value of a key by the given amount", "key increment"),
+    STRINGS("incrbyfloat", 3, WRITES_FAST, 1, 1, 1, strings_incrbyfloat, "2.6.0", "O(1)",
+            "Increment the float value of a key by the given amount", "key increment"),
+    STRINGS(
+        "increx", -2, WRITES_FAST, 1, 1, 1, increx_command, "8.8.0", "O(1)",
+        "Increment the number of a key within bounds, and set its expiration; the new value and "
+        "what was added",
+        "key [BYINT increment | BYFLOAT increment] [LBOUND lowerbound] [UBOUND upperbound] "
+        "[SATURATE] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT "
+        "unix-time-milliseconds | PERSIST] [ENX]"),
+    STRINGS(
+        "lcs", -3, CMD_READONLY, 1, 2, 1, lcs_command, "7.0.0",
+        "O(N*M) where N and M are the lengths of the two values, and N*M is at most 2^25 in synod",
+        "Find the longest common substring",
+        "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]"),
+    STRINGS("mget", -2, CMD_READONLY | CMD_FAST, 1, -1, 1, strings_mget, "1.0.0",
+            "O(N) where N is the number of keys", "Get the values of all the given keys",
+            "key [key ...]"),
+    STRINGS("mset", -3, CMD_WRITE | CMD_DENYOOM, 1, -1, 2, strings_mset, "1.0.1",
+            "O(N) where N is the number of keys", "Set multiple keys to multiple values",
+            "key value [key value ...]"),
+    STRINGS("msetex", -4, CMD_WRITE | CMD_DENYOOM | CMD_NUMKEYS, 1, 0, 2, strings_msetex, "8.4.0",
+            "O(N) where N is the number of keys",
+            "Set multiple keys to multiple values, all with the same expiration",
+            "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | "
+            "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"),
+    STRINGS("msetnx", -3, CMD_WRITE | CMD_DENYOOM, 1, -1, 2, strings_msetnx, "1.0.1",
+            "O(N) where N is the number of keys",
+            "Set multiple keys to multiple values, only if none of the keys exist",
+            "key value [key value ...]"),
+    STRINGS("psetex", 4, CMD_WRITE | CMD_DENYOOM | CMD_STORES, 1, 1, 1, strings_psetex, "2.6.0",
+            "O(1)", "Set the value and expiration in milliseconds of a key",
+            "key milliseconds value"),
+    STRINGS("set", -3, CMD_WRITE | CMD_DENYOOM | CMD_STORES, 1, 1, 1, strings_set, "1.0.0", "O(1)",
+            "Set the string value of a key",
+            "key value [NX | XX | IFEQ compare-value | IFNE compare-value | IFDEQ digest | "
+            "IFDNE digest] [GET] "
+            "[EX seconds | PX milliseconds | "
+            "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"),
+    STRINGS("setex", 4, CMD_WRITE | CMD_DENYOOM | CMD_STORES, 1, 1, 1, strings_setex, "2.0.0",
+            "O(1)", "Set the value and expiration of a key", "key seconds value"),
+    STRINGS("setnx", 3, WRITES_FAST | CMD_STORES, 1, 1, 1, strings_setnx, "1.0.0", "O(1)",
+            "Set the value of a key, only if the key does not exist", "key value"),
+    STRINGS("setrange", 4, CMD_WRITE | CMD_DENYOOM, 1, 1, 1, strings_setrange, "2.2.0",
+            "O(N) where N is the length of the value",
+            "Overwrite part of a string at key starting at the specified offset",
+            "key offset value"),
+    STRINGS("strlen", 2, CMD_READONLY | CMD_FAST, 1, 1, 1, strings_strlen, "2.2.0", "O(1)",
+            "Get the length of the value stored in a key", "key"),
+    STRINGS("substr", 4, CMD_READONLY, 1, 1, 1, strings_getrange, "1.0.0",
+            "O(N) where N is the length of the value",
+            "Get a substring of the string stored at a key", "key start end"),
+};
+const size_t strings_command_count = sizeof strings_commands / sizeof *strings_commands;

@@ -1,0 +1,341 @@
+/* Ranges of sorted sets: by rank, by score, by the members' own order. Each is found as ranks, so
+ * that counting it costs no more than finding its ends, and LIMIT nothing. */
+#include "redis/command/args.h"
+#include "redis/command/tables.h"
+#include "redis/encoding/zset.h"
+#include "base/mem.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+enum by { BY_ANY, BY_RANK, BY_SCORE, BY_LEX };
+
+struct bound {
+    uint64_t
+        order; /* BY_SCORE: of the score. BY_LEX: 0 for "-", 1 for "+", else 0 and the member */
+    struct bytes member;
+    bool open; /* does not count itself */
+};
+
+struct range {
+    enum by by;
+    bool back, scores, limited;
+    int64_t offset, limit; /* limit < 0: all */
+    struct args_range ranks;
+    struct bound low, high;
+};
+
+/* ---- parsing ---- */
+
+/* As strtod reads it, which takes nothing at all for 0. */
+static bool parse_score_bound(struct bytes text, struct bound *b)
+{
+    char copy[512], *end;
+    *b = (struct bound){.open = text.size && text.data[0] == '('};
+    if (text.size >= sizeof copy) return false;
+    memcpy(copy, text.size ? text.data : (const uint8_t *)"", text.size);
+    copy[text.size] = 0;
+    double score = strtod(copy + b->open, &end);
+    if (*end || isnan(score)) return false;
+    b->order = zset_order(score);
+    return true;
+}
+
+static bool parse_lex_bound(struct bytes text, struct bound *b)
+{
+    *b = (struct bound){0};
+    if (bytes_equal(text, BYTES("-")) || bytes_equal(text, BYTES("+"))) {
+        b->order = text.data[0] == '+';
+        return true;
+    }
+    if (!text.size || (text.data[0] != '(' && text.data[0] != '[')) return false;
+    b->open = text.data[0] == '(';
+    b->member = bytes_of(text.data + 1, text.size - 1);
+    return true;
+}
+
+/* Two arguments: least and most, or the other way round if it goes back. */
+static bool parse_ends(const struct bytes ends[2], struct range *r, struct reply *out)
+{
+    bool swapped = r->back && r->by != BY_RANK;
+    struct bytes low = ends[swapped], high = ends[!swapped];
+    if (r->by == BY_RANK) return args_parse_range(ends, &r->ranks, out);
+    if (r->by == BY_SCORE && parse_score_bound(low, &r->low) && parse_score_bound(high, &r->high))
+        return true;
+    if (r->by == BY_LEX && parse_lex_bound(low, &r->low) && parse_lex_bound(high, &r->high))
+        return true;
+    reply_error(out, r->by == BY_SCORE ? "ERR min or max is not a float"
+                                       : "ERR min or max not valid string range item");
+    return false;
+}
+
+/* Options from argument `at` on; which there may be depends on what the command's name says
+ * already: `by`, `back`. */
+static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool stores,
+                          struct range *r, struct reply *out)
+{
+    r->limit = -1;
+    for (uint32_t i = at; i < a->count; i++) {
+        struct bytes word = a->v[i];
+        if (!stores && bytes_equal_nocase(word, "withscores")) {
+            r->scores = true;
+        } else if (i + 2 < a->count && bytes_equal_nocase(word, "limit")) {
+            if (!bytes_to_i64(a->v[i + 1], &r->offset) || !bytes_to_i64(a->v[i + 2], &r->limit))
+                return reply_error(out, ERR_NOT_INTEGER), false;
+            i += 2;
+        } else if (any && !r->back && bytes_equal_nocase(word, "rev")) {
+            r->back = true;
+        } else if (r->by == BY_ANY && bytes_equal_nocase(word, "byscore")) {
+            r->by = BY_SCORE;
+        } else if (r->by == BY_ANY && bytes_equal_nocase(word, "bylex")) {
+            r->by = BY_LEX;
+        } else {
+            return reply_error(out, ERR_SYNTAX), false;
+        }
+    }
+    if (r->by == BY_ANY) r->by = BY_RANK;
+    if (r->limit != -1 && r->by == BY_RANK)
+        return reply_error(out, "ERR syntax error, LIMIT is only supported in combination with "
+                                "either BYSCORE or BYLEX"),
+               false;
+    if (r->scores && r->by == BY_LEX)
+        return reply_error(out, "ERR syntax error, WITHSCORES not supported in combination with "
+                                "BYLEX"),
+               false;
+    return true;
+}
+
+/* ---- finding ---- */
+
+/* How many entries stand below a bound. `behind`: below what follows it. */
+static uint64_t rank_of(struct elements *e, uint64_t order, struct bytes member, bool behind)
+{
+    struct elements_place p;
+    struct buf key = {0};
+    be64_put(buf_reserve(&key, COLLECTION_ORDER), order + (behind && !member.data));
+    key.size = COLLECTION_ORDER;
+    buf_append_bytes(&key, member);
+    if (behind && member.data) buf_u8(&key, 0); /* the next one, as bytes go */
+    (void)elements_from(e, buf_bytes(&key), &p);
+    buf_deinit(&key);
+    return p.rank;
+}
+
+static uint64_t rank_of_bound(struct elements *e, const struct range *r, const struct bound *b,
+                              bool behind)
+{
+    struct elements_place p;
+    if (r->by == BY_SCORE) return rank_of(e, b->order, (struct bytes){0}, behind);
+    if (!b->member.data) return b->order ? e->count : 0;
+    if (!elements_at(e, 0, &p)) return 0;
+    uint64_t order = zset_order(zset_at(&p).score), low = 0, high = e->count;
+    if (!elements_at(e, high - 1, &p)) return 0;
+    if (order == zset_order(zset_at(&p).score)) return rank_of(e, order, b->member, behind);
+    /* Scores differ. Redis promises nothing then, but is right where members rise with them. */
+    while (low < high && elements_at(e, (low + high) / 2, &p)) {
+        if (bytes_compare(zset_at(&p).member, b->member) < (int)behind)
+            low = (low + high) / 2 + 1;
+        else
+            high = (low + high) / 2;
+    }
+    return low;
+}
+
+struct span {
+    uint64_t from, count;
+};
+
+static struct span find_ranks(struct elements *e, struct range *r)
+{
+    args_cut_range(&r->ranks, e->count);
+    uint64_t from = r->ranks.from, count = r->ranks.count;
+    return (struct span){r->back && count ? e->count - from - count : from, count};
+}
+
+static struct span find(struct elements *e, struct range *r)
+{
+    if (!e->count) return (struct span){0};
+    if (r->by == BY_RANK) return find_ranks(e, r);
+    uint64_t from = rank_of_bound(e, r, &r->low, r->low.open);
+    uint64_t end = rank_of_bound(e, r, &r->high, !r->high.open);
+    uint64_t count = end > from ? end - from : 0;
+    uint64_t skip = r->offset < 0 || (uint64_t)r->offset > count ? count : (uint64_t)r->offset;
+    uint64_t most = r->limit < 0 ? count : (uint64_t)r->limit;
+    uint64_t taken = count - skip < most ? count - skip : most;
+    return (struct span){r->back ? end - skip - taken : from + skip, taken};
+}
+
+/* ---- commands ---- */
+
+/* key <least> <most> [options] */
+static void range(struct view *v, const struct cmd_args *a, enum by by, bool back,
+                  struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    struct range r = {.by = by, .back = back};
+    if (!parse_options(a, 4, by == BY_ANY, false, &r, out) || !parse_ends(a->v + 2, &r, out) ||
+        !zset_get(v, a->v[1], &c, out))
+        return;
+    struct elements *e = &c.map[0];
+    struct span s = find(e, &r);
+    zset_expect(&c, s.count);
+    zset_reply_head(out, s.count, r.scores);
+    bool more = s.count && elements_at(e, r.back ? s.from + s.count - 1 : s.from, &p);
+    for (uint64_t n = s.count; more;
+         more = r.back ? elements_previous(e, &p) : elements_next(e, &p)) {
+        struct zset_entry x = zset_at(&p);
+        zset_reply(out, &x, r.scores);
+        if (--n == 0) break;
+    }
+    collection_end(&c);
+}
+
+static void cmd_zrange(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, BY_ANY, false, out);
+}
+
+static void cmd_zrevrange(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, BY_RANK, true, out);
+}
+
+static void cmd_zrangebyscore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, BY_SCORE, false, out);
+}
+
+static void cmd_zrevrangebyscore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, BY_SCORE, true, out);
+}
+
+static void cmd_zrangebylex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, BY_LEX, false, out);
+}
+
+static void cmd_zrevrangebylex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    range(v, a, BY_LEX, true, out);
+}
+
+/* ZRANGESTORE destination source <least> <most> [options] */
+static void cmd_zrangestore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object to;
+    struct collection c;
+    struct elements_place p;
+    struct range r = {.by = BY_ANY};
+    size_t n = 0;
+    if (!parse_options(a, 5, true, true, &r, out) || !parse_ends(a->v + 3, &r, out) ||
+        object_get(v, a->v[1], &to) == OBJECT_MISSED || !zset_get(v, a->v[2], &c, out))
+        return;
+    struct span s = find(&c.map[0], &r);
+    zset_expect(&c, s.count);
+    if (!view_allocates(v, s.count * sizeof(struct zset_entry))) return collection_end(&c);
+    struct zset_entry *entries = mem_alloc((s.count + 1) * sizeof *entries);
+    bool more = s.count && elements_at(&c.map[0], s.from, &p);
+    for (; more && n < s.count; more = elements_next(&c.map[0], &p)) entries[n++] = zset_at(&p);
+    if (zset_store(v, &to, entries, n)) reply_i64(out, (int64_t)n);
+    mem_free(entries);
+    collection_end(&c);
+}
+
+/* key <least> <most>: how many there are */
+static void count(struct view *v, const struct cmd_args *a, enum by by, struct reply *out)
+{
+    struct collection c;
+    struct range r = {.by = by, .limit = -1};
+    if (!parse_ends(a->v + 2, &r, out) || !zset_get(v, a->v[1], &c, out)) return;
+    reply_i64(out, (int64_t)find(&c.map[0], &r).count);
+    collection_end(&c);
+}
+
+static void cmd_zcount(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    count(v, a, BY_SCORE, out);
+}
+
+static void cmd_zlexcount(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    count(v, a, BY_LEX, out);
+}
+
+static void remove_range(struct view *v, const struct cmd_args *a, enum by by, struct reply *out)
+{
+    struct collection c;
+    struct range r = {.by = by, .limit = -1};
+    if (!parse_ends(a->v + 2, &r, out) || !zset_get(v, a->v[1], &c, out)) return;
+    struct span s = find(&c.map[0], &r);
+    (void)zset_remove_ranks(&c, s.from, s.count);
+    reply_i64(out, (int64_t)s.count);
+    collection_end(&c);
+}
+
+static void cmd_zremrangebyrank(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    remove_range(v, a, BY_RANK, out);
+}
+
+static void cmd_zremrangebyscore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    remove_range(v, a, BY_SCORE, out);
+}
+
+static void cmd_zremrangebylex(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    remove_range(v, a, BY_LEX, out);
+}
+
+/* ---- rows ---- */
+
+#define KEY   .first = 1, .last = 1, .step = 1, .group = "sorted-set"
+#define FOUND "O(log N + M) where M is the number of members returned"
+#define GONE  "O(M*log N) where M is the number of members removed"
+
+const struct command zranges_commands[] = {
+    {"zcount", NULL, 4, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zcount, .since = "2.0.0",
+     .complexity = "O(log N)", .summary = "Counts the members with scores in a range",
+     .syntax = "key min max"},
+    {"zlexcount", NULL, 4, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zlexcount, .since = "2.8.9",
+     .complexity = "O(log N)",
+     .summary = "Counts the members in a range of names, where all scores are equal",
+     .syntax = "key min max"},
+    {"zrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrange, .since = "1.2.0", .complexity = FOUND,
+     .summary = "Returns members in a range of ranks, of scores or of names",
+     .syntax = "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]"},
+    {"zrangebylex", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrangebylex, .since = "2.8.9",
+     .complexity = FOUND,
+     .summary = "Returns the members in a range of names, where all scores are equal",
+     .syntax = "key min max [LIMIT offset count]"},
+    {"zrangebyscore", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrangebyscore, .since = "1.0.5",
+     .complexity = FOUND, .summary = "Returns the members with scores in a range",
+     .syntax = "key min max [WITHSCORES] [LIMIT offset count]"},
+    {"zrangestore", NULL, -5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
+     .group = "sorted-set", .fn = cmd_zrangestore, .since = "6.2.0",
+     .complexity = "O(log N + M*log M) where M is the number of members stored",
+     .summary = "Stores what ZRANGE returns in another key",
+     .syntax = "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]"},
+    {"zremrangebylex", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebylex, .since = "2.8.9",
+     .complexity = GONE,
+     .summary = "Removes the members in a range of names, where all scores are equal",
+     .syntax = "key min max"},
+    {"zremrangebyrank", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebyrank, .since = "2.0.0",
+     .complexity = GONE, .summary = "Removes the members in a range of ranks",
+     .syntax = "key start stop"},
+    {"zremrangebyscore", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebyscore, .since = "1.2.0",
+     .complexity = GONE, .summary = "Removes the members with scores in a range",
+     .syntax = "key min max"},
+    {"zrevrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrevrange, .since = "1.2.0",
+     .complexity = FOUND, .summary = "ZRANGE by ranks, from the highest score down",
+     .syntax = "key start stop [WITHSCORES]"},
+    {"zrevrangebylex", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrevrangebylex, .since = "2.8.9",
+     .complexity = FOUND, .summary = "ZRANGEBYLEX the other way round",
+     .syntax = "key max min [LIMIT offset count]"},
+    {"zrevrangebyscore", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrevrangebyscore, .since = "2.2.0",
+     .complexity = FOUND, .summary = "ZRANGEBYSCORE from the highest score down",
+     .syntax = "key max min [WITHSCORES] [LIMIT offset count]"},
+};
+const size_t zranges_command_count = sizeof zranges_commands / sizeof *zranges_commands;

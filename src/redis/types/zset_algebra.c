@@ -1,0 +1,359 @@
+/* Several sorted sets: union, intersection, difference, answered or stored. Plain sets take part
+ * with a score of 1 for each member. What comes out is put together in memory, of borrowed members.
+ */
+#include "redis/command/tables.h"
+#include "redis/encoding/zset.h"
+#include "base/mem.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+enum op { UNION, INTER, DIFF };
+enum aggregate { SUM, MIN, MAX };
+
+struct source {
+    struct collection c;
+    double weight;
+};
+
+struct merge {
+    enum op op;
+    enum aggregate aggregate;
+    bool scores, counts; /* counts: only how many, up to limit */
+    uint64_t limit;
+    struct source *sources; /* as named */
+    struct source **order;  /* as they are merged */
+    uint32_t source_count;
+    struct zset_entry *entries;
+    size_t count, capacity;
+};
+
+/* ---- parsing ---- */
+
+/* The number of keys, which stands at `at`, and whether so many follow. */
+static bool parse_keys(const struct cmd_args *a, uint32_t at, const char *name, struct merge *m,
+                       struct reply *out)
+{
+    int64_t keys;
+    if (!bytes_to_i64(a->v[at], &keys)) return reply_error(out, ERR_NOT_INTEGER), false;
+    if (keys < 1)
+        return reply_errorf(out, "ERR at least 1 input key is needed for '%s' command", name),
+               false;
+    if (keys > (int64_t)a->count - at - 1) return reply_error(out, ERR_SYNTAX), false;
+    m->source_count = (uint32_t)keys;
+    return true;
+}
+
+static bool parse_weights(const struct bytes *weights, struct merge *m, struct reply *out)
+{
+    for (uint32_t i = 0; i < m->source_count; i++)
+        if (!zset_score_parse(weights[i], &m->sources[i].weight))
+            return reply_error(out, "ERR weight value is not a float"), false;
+    return true;
+}
+
+static bool parse_aggregate(struct bytes word, struct merge *m)
+{
+    static const char *const name[] = {"sum", "min", "max"};
+    for (int i = 0; i < 3; i++)
+        if (bytes_equal_nocase(word, name[i])) return m->aggregate = (enum aggregate)i, true;
+    return false;
+}
+
+static bool parse_options(const struct cmd_args *a, uint32_t at, bool stores, struct merge *m,
+                          struct reply *out)
+{
+    bool combines = m->op != DIFF && !m->counts;
+    for (uint32_t i = at; i < a->count; i++) {
+        uint32_t left = a->count - i - 1;
+        int64_t limit;
+        if (combines && left >= m->source_count && bytes_equal_nocase(a->v[i], "weights")) {
+            if (!parse_weights(a->v + i + 1, m, out)) return false;
+            i += m->source_count;
+        } else if (combines && left && bytes_equal_nocase(a->v[i], "aggregate")) {
+            if (!parse_aggregate(a->v[++i], m)) return reply_error(out, ERR_SYNTAX), false;
+        } else if (!stores && !m->counts && bytes_equal_nocase(a->v[i], "withscores")) {
+            m->scores = true;
+        } else if (m->counts && left && bytes_equal_nocase(a->v[i], "limit")) {
+            if (!bytes_to_i64(a->v[++i], &limit) || limit < 0)
+                return reply_error(out, "ERR LIMIT can't be negative"), false;
+            m->limit = (uint64_t)limit;
+        } else {
+            return reply_error(out, ERR_SYNTAX), false;
+        }
+    }
+    return true;
+}
+
+/* ---- sources ---- */
+
+/* Looking keys up may write, for expired ones go; then nothing that was read before would hold. So
+ * all are looked up before any is opened. */
+static bool open_sources(struct view *v, const struct bytes *keys, struct merge *m,
+                         struct reply *out)
+{
+    struct object o;
+    for (uint32_t i = 0; i < m->source_count; i++) {
+        if (object_get(v, keys[i], &o) == OBJECT_MISSED) return false;
+        if (o.type != OBJECT_NONE && o.type != OBJECT_SET && o.type != OBJECT_ZSET)
+            return reply_error(out, ERR_WRONGTYPE), false;
+    }
+    if (!view_allocates(v, m->source_count * sizeof *m->sources)) return false;
+    m->sources = mem_zalloc(m->source_count * sizeof *m->sources);
+    m->order = mem_alloc(m->source_count * sizeof *m->order);
+    for (uint32_t i = 0; i < m->source_count; i++) {
+        struct source *s = &m->sources[i];
+        if (object_get(v, keys[i], &o) == OBJECT_MISSED) return false;
+        if (o.type == OBJECT_NONE)
+            collection_new(v, &o, OBJECT_ZSET, &s->c);
+        else
+            collection_of(v, &o, &s->c);
+        s->weight = 1;
+        m->order[i] = s;
+    }
+    return true;
+}
+
+static void merge_deinit(struct merge *m)
+{
+    for (uint32_t i = 0; m->sources && i < m->source_count; i++)
+        if (m->sources[i].c.rows.view) collection_end(&m->sources[i].c);
+    mem_free(m->sources);
+    mem_free(m->order);
+    mem_free(m->entries);
+}
+
+static uint64_t size_of(const struct source *s)
+{
+    return s->c.map[0].count;
+}
+
+/* The smallest first, as Redis adds them up: floating point knows the order. */
+static int by_size(const void *a, const void *b)
+{
+    const struct source *x = *(struct source *const *)a, *y = *(struct source *const *)b;
+    if (size_of(x) != size_of(y)) return size_of(x) < size_of(y) ? -1 : 1;
+    return x < y ? -1 : 1; /* as named */
+}
+
+static double weighed(const struct source *s, double score)
+{
+    double product = s->weight * score;
+    return isnan(product) ? 0 : product;
+}
+
+static struct zset_entry entry_of(const struct source *s, const struct elements_place *p)
+{
+    if (s->c.o.type == OBJECT_SET)
+        return (struct zset_entry){weighed(s, 1), collection_member(p->key)};
+    struct zset_entry x = zset_at(p);
+    x.score = weighed(s, x.score);
+    return x;
+}
+
+static bool find(struct source *s, struct bytes member, double *score)
+{
+    bool plain = s->c.o.type == OBJECT_SET;
+    *score = 1;
+    if (!(plain ? zset_find_plain(&s->c, member) : zset_find(&s->c, member, score))) return false;
+    *score *= s->weight; /* 0 times inf: MIN and MAX pass over it, as in Redis */
+    return true;
+}
+
+/* ---- merging ---- */
+
+static double aggregated(enum aggregate how, double a, double b)
+{
+    if (how == MIN) return b < a ? b : a;
+    if (how == MAX) return b > a ? b : a;
+    return isnan(a + b) ? 0 : a + b; /* inf and -inf */
+}
+
+static void add(struct merge *m, struct zset_entry x)
+{
+    if (m->count == m->capacity) {
+        m->capacity = m->capacity ? 2 * m->capacity : 16;
+        m->entries = mem_realloc(m->entries, m->capacity * sizeof *m->entries);
+    }
+    m->entries[m->count++] = x;
+}
+
+/* Those of the first source that all others have, or none has. */
+static void filter(struct view *v, struct merge *m)
+{
+    struct elements *first = &m->order[0]->c.map[0];
+    struct elements_place p;
+    double score;
+    bool more = first->count && elements_at(first, 0, &p);
+    for (; more && m->count < m->limit; more = elements_next(first, &p)) {
+        struct zset_entry x = entry_of(m->order[0], &p);
+        bool stays = true;
+        for (uint32_t i = 1; stays && i < m->source_count; i++) {
+            bool there = find(m->order[i], x.member, &score);
+            stays = there == (m->op == INTER);
+            if (there && stays) x.score = aggregated(m->aggregate, x.score, score);
+        }
+        if (stays && view_allocates(v, sizeof x)) add(m, x);
+    }
+}
+
+struct named {
+    struct zset_entry x;
+    size_t turn;
+};
+
+#define UNION_BYTES (sizeof(struct zset_entry) + sizeof(struct named)) /* for each member */
+
+static int by_member(const void *a, const void *b)
+{
+    const struct named *x = a, *y = b;
+    int order = bytes_compare(x->x.member, y->x.member);
+    return order ? order : x->turn < y->turn ? -1 : 1;
+}
+
+/* All members of all sources, each once. */
+static void unite(struct merge *m)
+{
+    struct elements_place p;
+    for (uint32_t i = 0; i < m->source_count; i++) {
+        struct elements *e = &m->order[i]->c.map[0];
+        bool more = e->count && elements_at(e, 0, &p);
+        for (; more; more = elements_next(e, &p)) add(m, entry_of(m->order[i], &p));
+    }
+    size_t all = m->count;
+    struct named *items = mem_alloc((all + 1) * sizeof *items);
+    for (size_t i = 0; i < all; i++) items[i] = (struct named){m->entries[i], i};
+    qsort(items, all, sizeof *items, by_member);
+    m->count = 0;
+    for (size_t i = 0; i < all; i++) {
+        struct zset_entry *last = m->count ? &m->entries[m->count - 1] : NULL;
+        if (last && bytes_equal(last->member, items[i].x.member))
+            last->score = aggregated(m->aggregate, last->score, items[i].x.score);
+        else
+            m->entries[m->count++] = items[i].x;
+    }
+    mem_free(items);
+}
+
+/* numkeys key [key ...] [options], from argument `at` on. False: answered or missed. */
+static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const char *name,
+                  struct merge *m, struct reply *out)
+{
+    m->limit = UINT64_MAX;
+    if (!parse_keys(a, at, name, m, out) || !open_sources(v, a->v + at + 1, m, out) ||
+        !parse_options(a, at + 1 + m->source_count, at > 1, m, out))
+        return false;
+    if (!m->limit) m->limit = UINT64_MAX;
+    if (m->op != DIFF) qsort(m->order, m->source_count, sizeof *m->order, by_size);
+    uint64_t walked = m->op == UNION ? UINT64_MAX : size_of(m->order[0]);
+    uint64_t met = 0;
+    for (uint32_t i = 0; i < m->source_count; i++) {
+        zset_expect(&m->sources[i].c, walked);
+        met += size_of(m->order[i]) < walked ? size_of(m->order[i]) : walked;
+    }
+    if (!view_sorts(v, m->limit < met ? m->limit : met)) return false;
+    if (m->op == UNION && !view_allocates(v, met * UNION_BYTES)) return false;
+    m->op == UNION ? unite(m) : filter(v, m);
+    if (m->count) qsort(m->entries, m->count, sizeof *m->entries, zset_compare);
+    return !v->missed;
+}
+
+/* ---- commands ---- */
+
+static void answer(struct view *v, const struct cmd_args *a, enum op op, const char *name,
+                   struct reply *out)
+{
+    struct merge m = {.op = op};
+    if (merge(v, a, 1, name, &m, out)) {
+        zset_reply_head(out, m.count, m.scores);
+        for (size_t i = 0; i < m.count; i++) zset_reply(out, &m.entries[i], m.scores);
+    }
+    merge_deinit(&m);
+}
+
+static void cmd_zunion(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    answer(v, a, UNION, "zunion", out);
+}
+
+static void cmd_zinter(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    answer(v, a, INTER, "zinter", out);
+}
+
+static void cmd_zdiff(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    answer(v, a, DIFF, "zdiff", out);
+}
+
+static void cmd_zintercard(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct merge m = {.op = INTER, .counts = true};
+    if (merge(v, a, 1, "zintercard", &m, out)) reply_i64(out, (int64_t)m.count);
+    merge_deinit(&m);
+}
+
+/* destination numkeys key [key ...] [options] */
+static void store(struct view *v, const struct cmd_args *a, enum op op, const char *name,
+                  struct reply *out)
+{
+    struct object to;
+    struct merge m = {.op = op};
+    if (!parse_keys(a, 2, name, &m, out)) return; /* first: without keys it may be anywhere */
+    if (object_get(v, a->v[1], &to) == OBJECT_MISSED) return;
+    if (merge(v, a, 2, name, &m, out) && zset_store(v, &to, m.entries, m.count))
+        reply_i64(out, (int64_t)m.count);
+    merge_deinit(&m);
+}
+
+static void cmd_zunionstore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    store(v, a, UNION, "zunionstore", out);
+}
+
+static void cmd_zinterstore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    store(v, a, INTER, "zinterstore", out);
+}
+
+static void cmd_zdiffstore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    store(v, a, DIFF, "zdiffstore", out);
+}
+
+/* ---- rows ---- */
+
+#define KEYS CMD_READONLY | CMD_NUMKEYS, .first = 1, .last = 0, .step = 1, .group = "sorted-set"
+#define STORED                                                                                     \
+    CMD_WRITE | CMD_DENYOOM | CMD_NUMKEYS, .first = 2, .last = 1, .step = 1, .group = "sorted-set"
+#define MERGED "O(N*log N) where N is the number of members of all sets"
+#define SIFTED "O(N*K*log N) where N is the size of the smallest of K sets"
+#define LESS   "O(N*K*log N) where N is the size of the first of K sets"
+
+const struct command zmerge_commands[] = {
+    {"zdiff", NULL, -3, KEYS, .fn = cmd_zdiff, .since = "6.2.0", .complexity = LESS,
+     .summary = "Returns the members of the first set that no other one has",
+     .syntax = "numkeys key [key ...] [WITHSCORES]"},
+    {"zdiffstore", NULL, -4, STORED, .fn = cmd_zdiffstore, .since = "6.2.0", .complexity = LESS,
+     .summary = "Stores what ZDIFF returns", .syntax = "destination numkeys key [key ...]"},
+    {"zinter", NULL, -3, KEYS, .fn = cmd_zinter, .since = "6.2.0", .complexity = SIFTED,
+     .summary = "Returns the members that all sets have",
+     .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
+               "[WITHSCORES]"},
+    {"zintercard", NULL, -3, KEYS, .fn = cmd_zintercard, .since = "7.0.0", .complexity = SIFTED,
+     .summary = "Counts the members that all sets have",
+     .syntax = "numkeys key [key ...] [LIMIT limit]"},
+    {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0", .complexity = SIFTED,
+     .summary = "Stores what ZINTER returns",
+     .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
+               "[AGGREGATE <SUM|MIN|MAX>]"},
+    {"zunion", NULL, -3, KEYS, .fn = cmd_zunion, .since = "6.2.0", .complexity = MERGED,
+     .summary = "Returns the members that any set has",
+     .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
+               "[WITHSCORES]"},
+    {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0", .complexity = MERGED,
+     .summary = "Stores what ZUNION returns",
+     .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
+               "[AGGREGATE <SUM|MIN|MAX>]"},
+};
+const size_t zmerge_command_count = sizeof zmerge_commands / sizeof *zmerge_commands;

@@ -1,0 +1,482 @@
+/* Sorted sets: one member, or some of one set. How they are stored: redis/encoding/zset.h. Ranges of them:
+ * zranges.c; several sets: zset_algebra.c.
+ *
+ * Commands that may wait for a member answer at once: with one if there is any, else as if their
+ * time were over. */
+#include "redis/command/args.h"
+#include "redis/command/scan.h"
+#include "redis/command/tables.h"
+#include "redis/encoding/zset.h"
+#include "base/assert.h"
+#include "base/hash.h"
+#include "base/map.h"
+#include "base/mem.h"
+
+#include <math.h>
+
+/* ---- adding ---- */
+
+enum { NX = 1, XX = 2, GT = 4, LT = 8, CH = 16, INCR = 32 };
+
+struct adding {
+    int flags;
+    const struct bytes *pairs; /* score, member, ... */
+    uint32_t count;
+    uint64_t added, updated;
+    bool done; /* INCR: it was not held back by a condition */
+    double score;
+};
+
+static bool parse_adding(const struct cmd_args *a, int flags, struct adding *add, struct reply *out)
+{
+    static const char *const name[] = {"nx", "xx", "gt", "lt", "ch", "incr"};
+    uint32_t at = 2;
+    double score;
+    for (int f = 0; at < a->count && f < 6; f++)
+        if (bytes_equal_nocase(a->v[at], name[f])) flags |= 1 << f, at++, f = -1;
+    *add = (struct adding){flags, a->v + at, (a->count - at) / 2, .score = 0};
+    if ((a->count - at) % 2 || !add->count) return reply_error(out, ERR_SYNTAX), false;
+    if ((flags & NX) && (flags & XX))
+        return reply_error(out, "ERR XX and NX options at the same time are not compatible"), false;
+    if (((flags & NX) && (flags & (GT | LT))) || ((flags & GT) && (flags & LT)))
+        return reply_error(out,
+                           "ERR GT, LT, and/or NX options at the same time are not compatible"),
+               false;
+    if ((flags & INCR) && add->count > 1)
+        return reply_error(out, "ERR INCR option supports a single increment-element pair"), false;
+    for (uint32_t i = 0; i < add->count; i++)
+        if (!zset_score_parse(add->pairs[2 * i], &score))
+            return reply_error(out, ERR_NOT_FLOAT), false;
+    return true;
+}
+
+/* False: answered or missed. */
+static bool add_one(struct collection *c, struct adding *add, const struct bytes pair[2],
+                    struct reply *out)
+{
+    struct zset_entry x = {.member = pair[1]};
+    struct zset_found f;
+    (void)zset_score_parse(pair[0], &x.score);
+    bool there = zset_look(c, x.member, &f);
+    if (add->flags & (there ? NX : XX)) return true;
+    if (there && (add->flags & INCR)) x.score += f.score;
+    if (isnan(x.score)) return reply_error(out, "ERR resulting score is not a number (NaN)"), false;
+    if (there &&
+        (((add->flags & GT) && x.score <= f.score) || ((add->flags & LT) && x.score >= f.score)))
+        return true;
+    add->done = true;
+    add->score = x.score;
+    if (there && x.score == f.score) return true;
+    there ? add->updated++ : add->added++;
+    return zset_put(c, &x, &f);
+}
+
+static void add(struct view *v, const struct cmd_args *a, int flags, struct reply *out)
+{
+    struct collection c;
+    struct adding add;
+    if (!parse_adding(a, flags, &add, out) || !zset_get(v, a->v[1], &c, out)) return;
+    bool ok = true;
+    for (uint32_t i = 0; ok && i < add.count; i++)
+        ok = add_one(&c, &add, add.pairs + 2 * (size_t)i, out);
+    if (ok && !(add.flags & INCR))
+        reply_i64(out, (int64_t)(add.added + (add.flags & CH ? add.updated : 0)));
+    else if (ok)
+        add.done ? reply_double(out, (long double)add.score) : reply_nil(out);
+    collection_end(&c);
+}
+
+/* ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...] */
+static void cmd_zadd(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    add(v, a, 0, out);
+}
+
+/* ZINCRBY key increment member */
+static void cmd_zincrby(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    add(v, a, INCR, out);
+}
+
+/* ---- removing ---- */
+
+/* ZREM key member [member ...] */
+static void cmd_zrem(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    int64_t gone = 0;
+    if (!zset_get(v, a->v[1], &c, out)) return;
+    for (uint32_t i = 2; i < a->count && !v->missed; i++) {
+        struct zset_entry x = {.member = a->v[i]};
+        if (zset_find(&c, x.member, &x.score) && zset_remove(&c, &x)) gone++;
+    }
+    reply_i64(out, gone);
+    collection_end(&c);
+}
+
+/* Answers with up to `count` members from one end and their scores, and removes them. */
+static void pop_some(struct collection *c, bool last, uint64_t count, bool pairs, struct reply *out)
+{
+    struct elements *e = &c->map[0];
+    struct elements_place p;
+    if (count > e->count) count = e->count;
+    reply_array(out, pairs ? count : 2 * count);
+    bool more = count && elements_at(e, last ? e->count - 1 : 0, &p);
+    for (uint64_t n = 0; more; more = last ? elements_previous(e, &p) : elements_next(e, &p)) {
+        struct zset_entry x = zset_at(&p);
+        if (pairs) reply_array(out, 2);
+        reply_bulk(out, x.member);
+        reply_double(out, (long double)x.score);
+        if (++n == count) break;
+    }
+    (void)zset_remove_ranks(c, last ? e->count - count : 0, count);
+}
+
+/* ZPOPMIN key [count] */
+static void pop(struct view *v, const struct cmd_args *a, bool last, struct reply *out)
+{
+    struct collection c;
+    int64_t count = 1;
+    if (a->count > 3) return reply_error(out, ERR_SYNTAX);
+    if (a->count == 3 && (!bytes_to_i64(a->v[2], &count) || count < 0))
+        return reply_error(out, "ERR value is out of range, must be positive");
+    if (!zset_get(v, a->v[1], &c, out)) return;
+    pop_some(&c, last, (uint64_t)count, a->count == 3 && out->version >= 3, out);
+    collection_end(&c);
+}
+
+static void cmd_zpopmin(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    pop(v, a, false, out);
+}
+
+static void cmd_zpopmax(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    pop(v, a, true, out);
+}
+
+/* The first of n keys that has members. False: answered or missed; there is nothing to end. */
+static bool first_zset(struct view *v, const struct bytes *keys, uint32_t n, struct collection *c,
+                       struct reply *out)
+{
+    for (uint32_t i = 0; i < n; i++) {
+        if (!zset_get(v, keys[i], c, out)) return false;
+        if (c->map[0].count) return true;
+        collection_end(c);
+    }
+    reply_nil_array(out);
+    return false;
+}
+
+/* BZPOPMIN key [key ...] timeout */
+static void bpop(struct view *v, const struct cmd_args *a, bool last, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    if (!args_check_timeout(a->v[a->count - 1], out)) return;
+    if (!first_zset(v, a->v + 1, a->count - 2, &c, out)) return;
+    uint64_t rank = last ? c.map[0].count - 1 : 0;
+    if (elements_at(&c.map[0], rank, &p)) {
+        struct zset_entry x = zset_at(&p);
+        reply_array(out, 3);
+        reply_bulk(out, c.o.key);
+        reply_bulk(out, x.member);
+        reply_double(out, (long double)x.score);
+        (void)zset_remove_ranks(&c, rank, 1);
+    }
+    collection_end(&c);
+}
+
+static void cmd_bzpopmin(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    bpop(v, a, false, out);
+}
+
+static void cmd_bzpopmax(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    bpop(v, a, true, out);
+}
+
+/* [timeout] numkeys key [key ...] <MIN|MAX> [COUNT count]; the keys' number is argument `at`. */
+static void mpop(struct view *v, const struct cmd_args *a, uint32_t at, struct reply *out)
+{
+    static const char *const ends[2] = {"min", "max"};
+    struct collection c;
+    struct args_mpop m;
+    if (!args_parse_mpop(a, at, ends, &m, out)) return;
+    if (!first_zset(v, m.keys, m.key_count, &c, out)) return;
+    reply_array(out, 2);
+    reply_bulk(out, c.o.key);
+    pop_some(&c, m.second, m.count, true, out);
+    collection_end(&c);
+}
+
+static void cmd_zmpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    mpop(v, a, 1, out);
+}
+
+static void cmd_bzmpop(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    mpop(v, a, 2, out);
+}
+
+/* ---- reading ---- */
+
+static void cmd_zcard(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct object o;
+    if (object_get_typed(v, a->v[1], OBJECT_ZSET, &o, out) == OBJECT_OK)
+        reply_i64(out, (int64_t)o.count);
+}
+
+static void reply_score(struct collection *c, struct bytes member, struct reply *out)
+{
+    double score;
+    if (zset_find(c, member, &score))
+        reply_double(out, (long double)score);
+    else
+        reply_nil(out);
+}
+
+/* ZSCORE key member */
+static void cmd_zscore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    if (!zset_get(v, a->v[1], &c, out)) return;
+    reply_score(&c, a->v[2], out);
+    collection_end(&c);
+}
+
+/* ZMSCORE key member [member ...] */
+static void cmd_zmscore(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    if (!zset_get(v, a->v[1], &c, out)) return;
+    reply_array(out, a->count - 2);
+    for (uint32_t i = 2; i < a->count && !v->missed; i++) reply_score(&c, a->v[i], out);
+    collection_end(&c);
+}
+
+/* ZRANK key member [WITHSCORE] */
+static void rank(struct view *v, const struct cmd_args *a, bool back, struct reply *out)
+{
+    struct collection c;
+    struct zset_entry x = {.member = a->v[2]};
+    uint64_t place;
+    bool score = a->count == 4;
+    if (a->count > 4)
+        return reply_errorf(out, "ERR wrong number of arguments for '%s' command",
+                            back ? "zrevrank" : "zrank");
+    if (score && !bytes_equal_nocase(a->v[3], "withscore")) return reply_error(out, ERR_SYNTAX);
+    if (!zset_get(v, a->v[1], &c, out)) return;
+    if (zset_find(&c, x.member, &x.score) && zset_rank(&c, &x, &place)) {
+        if (score) reply_array(out, 2);
+        reply_i64(out, (int64_t)(back ? c.map[0].count - 1 - place : place));
+        if (score) reply_double(out, (long double)x.score);
+    } else {
+        score ? reply_nil_array(out) : reply_nil(out);
+    }
+    collection_end(&c);
+}
+
+static void cmd_zrank(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    rank(v, a, false, out);
+}
+
+static void cmd_zrevrank(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    rank(v, a, true, out);
+}
+
+/* ---- ZRANDMEMBER ---- */
+
+#define DRAW_NS    100 /* a member of a small set, or so */
+#define DRAW_BYTES 32  /* of memory for each rank that is taken */
+
+/* Different ranks: the i-th choice is among n - count + i + 1, and where that is taken it is the
+ * last of them (Floyd's way: Bentley, "A sample of brilliance", CACM 1987). */
+static uint64_t draw_distinct(struct view *v, struct map *taken, uint64_t last)
+{
+    uint64_t rank = prng_below(&v->random, last + 1);
+    if (map_get(taken, rank)) rank = last;
+    map_put(taken, rank, taken);
+    return rank;
+}
+
+static void random_members(struct view *v, struct collection *c, int64_t count, bool scores,
+                           struct reply *out)
+{
+    struct elements *e = &c->map[0];
+    struct elements_place p;
+    struct map taken = {0};
+    struct buf items = {0};
+    struct reply reply = reply_part(out, &items);
+    bool repeat = count < 0;
+    uint64_t n = (uint64_t)(repeat ? -count : count), i = 0;
+    if (!e->count || (!repeat && n > e->count)) n = e->count;
+    if (!view_work(v, n * DRAW_NS)) return;
+    if (!repeat && n < e->count && !view_allocates(v, n * DRAW_BYTES)) return;
+    zset_expect(c, n);
+    for (; i < n && items.size <= ARGS_RANDOM_BYTES; i++) {
+        uint64_t rank = n == e->count && !repeat ? i
+                        : repeat                 ? prng_below(&v->random, e->count)
+                                                 : draw_distinct(v, &taken, e->count - n + i);
+        if (!elements_at(e, rank, &p)) break;
+        struct zset_entry x = zset_at(&p);
+        zset_reply(&reply, &x, scores);
+    }
+    if (repeat && items.size > ARGS_RANDOM_BYTES) {
+        reply_error(out, ERR_RANDOM_BYTES);
+    } else {
+        zset_reply_head(out, n, scores);
+        reply_append_part(out, &items);
+    }
+    map_deinit(&taken);
+    buf_deinit(&items);
+}
+
+/* ZRANDMEMBER key [count [WITHSCORES]]: count different members, or -count that may repeat */
+static void cmd_zrandmember(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct elements_place p;
+    int64_t count = 0;
+    bool scores = a->count == 4;
+    if (a->count > 2 && !args_parse_random(a->v[2], &count, out)) return;
+    if (a->count > 4 || (scores && !bytes_equal_nocase(a->v[3], "withscores")))
+        return reply_error(out, ERR_SYNTAX);
+    if (scores && count > INT64_MAX / 2) return reply_error(out, "ERR value is out of range");
+    if (!zset_get(v, a->v[1], &c, out)) return;
+    if (a->count > 2)
+        random_members(v, &c, count, scores, out);
+    else if (!c.map[0].count)
+        reply_nil(out);
+    else if (elements_at(&c.map[0], prng_below(&v->random, c.map[0].count), &p))
+        reply_bulk(out, collection_member(p.key));
+    collection_end(&c);
+}
+
+/* ---- ZSCAN ----
+ *
+ * A set without a map by member comes at once. Else the cursor is the first 53 bits of the next
+ * member's hash: it needs no memory of the walk and survives any change of the set. Members that
+ * agree in them are never divided between two calls, so 0 never means "go on". */
+
+#define PLACE_REST (64 - SCAN_CURSOR_BITS)
+
+/* Writes the members from the cursor on; returns where to go on, or 0. */
+static uint64_t scan(struct collection *c, uint64_t cursor, const struct scan_options *options,
+                     struct reply *items, size_t *count)
+{
+    struct elements *e = c->map[1].count ? &c->map[1] : &c->map[0];
+    struct elements_place p;
+    struct view *v = e->rows->view;
+    uint8_t from[8];
+    char text[BYTES_DOUBLE_MAX];
+    uint64_t place = 0;
+    bool all = !c->map[1].count;
+    be64_put(from, all ? 0 : cursor << PLACE_REST);
+    bool more = e->count && elements_from(e, bytes_of(from, sizeof from), &p);
+    for (uint64_t seen = 0; more; more = elements_next(e, &p), seen++) {
+        uint64_t here = be64_get(p.key.data) >> PLACE_REST;
+        bool enough = seen >= options->count || (seen && view_is_spent(v));
+        if (!all && enough && here != place) return here;
+        place = here;
+        struct zset_entry x = all ? zset_at(&p) : zset_at_hash(&p);
+        if (!scan_finds(v, options, x.member)) continue;
+        reply_bulk(items, x.member);
+        reply_bulk(items, bytes_of(text, bytes_put_double(text, x.score)));
+        *count += 2;
+    }
+    return 0;
+}
+
+/* ZSCAN key cursor [MATCH pattern] [COUNT count] */
+static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct collection c;
+    struct scan_options options;
+    struct buf items = {0};
+    struct reply reply = reply_part(out, &items);
+    uint64_t cursor;
+    size_t count = 0;
+    if (!scan_cursor_parse(a->v[2], &cursor, out) || !zset_get(v, a->v[1], &c, out)) return;
+    if (!c.map[0].count) {
+        scan_reply(out, 0, 0, &items);
+    } else if (scan_options_parse(&options, a, 3, OBJECT_ZSET, out)) {
+        cursor = scan(&c, cursor, &options, &reply, &count);
+        scan_reply(out, cursor, count, &items);
+    }
+    buf_deinit(&items);
+    collection_end(&c);
+}
+
+/* ---- rows ---- */
+
+#define KEY .first = 1, .last = 1, .step = 1, .group = "sorted-set"
+
+const struct command zsets_commands[] = {
+    {"bzmpop", NULL, -5, CMD_WRITE | CMD_NUMKEYS, .first = 2, .step = 1, .group = "sorted-set",
+     .fn = cmd_bzmpop, .awaits = 'z', .timeout = 1, .since = "7.0.0",
+     .complexity = "O(K + M*log N) where K is the number of keys and M of members removed",
+     .summary = "ZMPOP; waits for a member",
+     .syntax = "timeout numkeys key [key ...] <MIN|MAX> [COUNT count]"},
+    {"bzpopmax", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
+     .group = "sorted-set", .fn = cmd_bzpopmax, .awaits = 'z', .timeout = -1, .since = "5.0.0",
+     .complexity = "O(K + log N) where K is the number of keys",
+     .summary = "Removes the member with the highest score of the first set that has any; waits "
+                "for one",
+     .syntax = "key [key ...] timeout"},
+    {"bzpopmin", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
+     .group = "sorted-set", .fn = cmd_bzpopmin, .awaits = 'z', .timeout = -1, .since = "5.0.0",
+     .complexity = "O(K + log N) where K is the number of keys",
+     .summary = "Removes the member with the lowest score of the first set that has any; waits "
+                "for one",
+     .syntax = "key [key ...] timeout"},
+    {"zadd", NULL, -4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_zadd, .since = "1.2.0",
+     .complexity = "O(log N) for each member", .summary = "Adds members, or changes their scores",
+     .syntax = "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]"},
+    {"zcard", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zcard, .since = "1.2.0",
+     .complexity = "O(1)", .summary = "Returns the number of members", .syntax = "key"},
+    {"zincrby", NULL, 4, CMD_WRITE | CMD_DENYOOM | CMD_FAST, KEY, .fn = cmd_zincrby,
+     .since = "1.2.0", .complexity = "O(log N)",
+     .summary = "Adds to a member's score, which is 0 if there is none",
+     .syntax = "key increment member"},
+    {"zmpop", NULL, -4, CMD_WRITE | CMD_NUMKEYS, .first = 1, .step = 1, .group = "sorted-set",
+     .fn = cmd_zmpop, .since = "7.0.0",
+     .complexity = "O(K + M*log N) where K is the number of keys and M of members removed",
+     .summary = "Removes members from one end of the first set that has any",
+     .syntax = "numkeys key [key ...] <MIN|MAX> [COUNT count]"},
+    {"zmscore", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zmscore, .since = "6.2.0",
+     .complexity = "O(log N) for each member", .summary = "Returns the scores of members",
+     .syntax = "key member [member ...]"},
+    {"zpopmax", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_zpopmax, .since = "5.0.0",
+     .complexity = "O(M*log N) where M is the number of members removed",
+     .summary = "Removes and returns the members with the highest scores", .syntax = "key [count]"},
+    {"zpopmin", NULL, -2, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_zpopmin, .since = "5.0.0",
+     .complexity = "O(M*log N) where M is the number of members removed",
+     .summary = "Removes and returns the members with the lowest scores", .syntax = "key [count]"},
+    {"zrandmember", NULL, -2, CMD_READONLY, KEY, .fn = cmd_zrandmember, .since = "6.2.0",
+     .complexity = "O(M*log N) where M is the number of members returned",
+     .summary = "Returns random members, each as likely as any other",
+     .syntax = "key [count [WITHSCORES]]"},
+    {"zrank", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zrank, .since = "2.0.0",
+     .complexity = "O(log N)",
+     .summary = "Returns how many members stand before one, the lowest score being first",
+     .syntax = "key member [WITHSCORE]"},
+    {"zrem", NULL, -3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_zrem, .since = "1.2.0",
+     .complexity = "O(M*log N) where M is the number of members removed",
+     .summary = "Removes members", .syntax = "key member [member ...]"},
+    {"zrevrank", NULL, -3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zrevrank, .since = "2.0.0",
+     .complexity = "O(log N)",
+     .summary = "Returns how many members stand before one, the highest score being first",
+     .syntax = "key member [WITHSCORE]"},
+    {"zscan", NULL, -3, CMD_READONLY, KEY, .fn = cmd_zscan, .since = "2.8.0",
+     .complexity = "O(COUNT) a call", .summary = "Walks over members and scores",
+     .syntax = "key cursor [MATCH pattern] [COUNT count]"},
+    {"zscore", NULL, 3, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zscore, .since = "1.2.0",
+     .complexity = "O(log N)", .summary = "Returns a member's score", .syntax = "key member"},
+};
+const size_t zsets_command_count = sizeof zsets_commands / sizeof *zsets_commands;
