@@ -3,7 +3,7 @@
 #include "base/hash.h"
 #include "node/wire/wire.h"
 #include "paxos/msg.h"
-#include "node/wire/proof.h"
+#include "node/wire/peer_auth.h"
 #include "ring/ring.h"
 
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 # The folders are layers. Each uses only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
 node_sources = files(
-  'wire/bulk.c', 'wire/identity.c', 'wire/proof.c', 'wire/value.c', 'wire/wire.c',
+  'wire/chunking.c', 'wire/identity.c', 'wire/peer_auth.c', 'wire/shared_buf.c', 'wire/wire.c',
   'core/budget.c', 'core/clock.c', 'core/core.c', 'core/group_log.c', 'core/peer.c',
   'core/slice.c',
   'seat/agree.c', 'seat/cut_leader.c', 'seat/era.c', 'seat/expire.c', 'seat/group.c',

@@ -1,7 +1,7 @@
 /* Large frames travel in pieces, and nothing waits behind them that need not. */
 #include "cluster.h"
 #include "base/prng.h"
-#include "node/wire/bulk.h"
+#include "node/wire/chunking.h"
 #include "node/wire/wire.h"
 
 /* ---- one connection, by hand: what is in `out` arrives when the test says so ---- */

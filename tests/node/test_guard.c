@@ -2,7 +2,7 @@
 #include "cluster.h"
 #include "base/glob.h"
 #include "node/core/core.h"
-#include "node/wire/proof.h"
+#include "node/wire/peer_auth.h"
 #include "node/wire/wire.h"
 #include "redis/command/script.h"
 

@@ -4,8 +4,8 @@
 
 #include "base/list.h"
 #include "node/node.h"
-#include "node/wire/bulk.h"
-#include "node/wire/proof.h"
+#include "node/wire/chunking.h"
+#include "node/wire/peer_auth.h"
 #include "node/wire/wire.h"
 
 struct peer_watch {                       /* fleet/availability.c */

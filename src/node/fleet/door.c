@@ -1,5 +1,5 @@
 /* Who has come to the peer port, and has not said yet which node it is. Nothing is taken from it
- * before it has proved that it has the cluster's secret (wire/proof.h). */
+ * before it has proved that it has the cluster's secret (wire/peer_auth.h). */
 #include "node/fleet/fleet.h"
 #include "base/mem.h"
 

@@ -1,4 +1,4 @@
-/* wire: frames between nodes (docs/FORMAT.md, "Between nodes"), large ones in pieces (bulk.h), and
+/* wire: frames between nodes (docs/FORMAT.md, "Between nodes"), large ones in pieces (chunking.h), and
  * who a node is (identity.h). For every room; it knows no node, and trusts no byte.
  *
  *   size:4 of what follows the header · magic:2 "sy" · type:1 · version:1 · checksum:8 (XXH3 of
@@ -12,7 +12,7 @@
 
 #include "base/buf.h"
 #include "node/wire/identity.h"
-#include "node/wire/value.h"
+#include "node/wire/shared_buf.h"
 #include "paxos/lease.h"
 #include "paxos/paxos.h"
 #include "redis/command/command.h"
@@ -40,8 +40,8 @@ enum wire_type {
     WIRE_SNAP_CHUNK,
     WIRE_SNAP_ACK, /* what the receiver has of it */
     WIRE_JOB,      /* of jobs: a job_msg (node/work/job.h) */
-    WIRE_PIECE,    /* of a large frame: where it belongs, bytes (node/wire/bulk.h) */
-    WIRE_PROOF,    /* of the secret, if there is one, before HELLO or JOIN (proof.h) */
+    WIRE_PIECE,    /* of a large frame: where it belongs, bytes (node/wire/chunking.h) */
+    WIRE_PROOF,    /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
     WIRE_POST,     /* rows: subscriptions and notices (front/post.c). From level 1 on */
 };
 

@@ -1,8 +1,8 @@
 /* Bytes that many hold and nobody changes: an entry's value while paxos, the log, a peer's
  * connection or the frame that brought it need it. It is freed with its last holder. Threading: the
  * reactor's. */
-#ifndef SYNOD_NODE_WIRE_VALUE_H
-#define SYNOD_NODE_WIRE_VALUE_H
+#ifndef SYNOD_NODE_WIRE_SHARED_BUF_H
+#define SYNOD_NODE_WIRE_SHARED_BUF_H
 
 #include "base/buf.h"
 

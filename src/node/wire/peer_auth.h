@@ -7,8 +7,8 @@
  *
  * So a stranger who dials gets nothing to guess the secret by, and no proof serves twice or the
  * other way round. What follows is neither hidden nor signed: that takes TLS. */
-#ifndef SYNOD_NODE_WIRE_PROOF_H
-#define SYNOD_NODE_WIRE_PROOF_H
+#ifndef SYNOD_NODE_WIRE_PEER_AUTH_H
+#define SYNOD_NODE_WIRE_PEER_AUTH_H
 
 #include "base/buf.h"
 

@@ -1,4 +1,4 @@
-#include "node/wire/bulk.h"
+#include "node/wire/chunking.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

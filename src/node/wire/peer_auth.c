@@ -1,4 +1,4 @@
-#include "node/wire/proof.h"
+#include "node/wire/peer_auth.h"
 #include "base/assert.h"
 #include "node/wire/wire.h"
 

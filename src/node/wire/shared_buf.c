@@ -1,4 +1,4 @@
-#include "node/wire/value.h"
+#include "node/wire/shared_buf.h"
 #include "base/assert.h"
 #include "base/mem.h"
 

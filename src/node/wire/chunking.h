@@ -8,12 +8,12 @@
  *
  * What arrives is put together in one buffer, whose size the first piece names. If the connection
  * ends, both sides forget what was under way. Threading: the reactor's. */
-#ifndef SYNOD_NODE_WIRE_BULK_H
-#define SYNOD_NODE_WIRE_BULK_H
+#ifndef SYNOD_NODE_WIRE_CHUNKING_H
+#define SYNOD_NODE_WIRE_CHUNKING_H
 
 #include "base/io.h"
 #include "base/list.h"
-#include "node/wire/value.h"
+#include "node/wire/shared_buf.h"
 
 #define BULK_FROM  (64u << 10) /* a frame larger than this goes in pieces of as much */
 #define BULK_AHEAD (IO_OUT_HIGH - 2 * BULK_FROM)
