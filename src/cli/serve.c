@@ -232,7 +232,7 @@ static void found_list(const struct server_options *o, char *out, size_t size)
 }
 
 /* For blocks of the store: what is read again and again is read from memory. Clients have half of
- * the budget left (node/core/budget.c). */
+ * the budget left (node/core/memory_budget.c). */
 static size_t cache_of(uint64_t memory)
 {
     size_t part = (size_t)(memory / 4);

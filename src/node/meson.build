@@ -1,8 +1,8 @@
 # The folders are layers. Each uses only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
 node_sources = files(
   'wire/chunking.c', 'wire/identity.c', 'wire/peer_auth.c', 'wire/shared_buf.c', 'wire/wire.c',
-  'core/budget.c', 'core/clock.c', 'core/core.c', 'core/group_log.c', 'core/peer.c',
-  'core/slice.c',
+  'core/memory_budget.c', 'core/clock.c', 'core/core.c', 'core/group_log.c', 'core/peer.c',
+  'core/time_slice.c',
   'seat/agree.c', 'seat/cut_leader.c', 'seat/era.c', 'seat/expire.c', 'seat/group.c',
   'seat/keep.c', 'seat/keys.c', 'seat/life.c', 'seat/lock_order.c', 'seat/members.c',
   'seat/pin.c', 'seat/rebuild.c', 'seat/run.c', 'seat/sample.c', 'seat/trace.c',

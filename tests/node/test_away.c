@@ -340,7 +340,7 @@ TEST(who_hangs_up_beside_a_long_evaluation_leaves_no_key_locked)
 
 TEST_MAIN
 
-/* ---- many that are short one by one (node/core/slice.c) ---- */
+/* ---- many that are short one by one (node/core/time_slice.c) ---- */
 
 static void say_heavy(struct client *k, int count)
 {

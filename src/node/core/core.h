@@ -13,7 +13,7 @@
 #include "base/prng.h"
 #include "node/core/clock.h"
 #include "node/core/group_log.h"
-#include "node/core/parts.h"
+#include "node/core/node_state.h"
 #include "redis/command/database.h"
 #include "ring/ring.h"
 #include "store/wal.h"
@@ -90,7 +90,7 @@ struct node {
         int64_t left; /* ns, */
         uint64_t at;  /* ... at this time */
         struct list waiting;
-    } slice;             /* slice.c */
+    } slice;             /* time_slice.c */
     uint64_t clients_at; /* when to look at them again (clients_look) */
     uint64_t client_id, request_id;
     struct map requests_by_id; /* forwarded ones: id -> request */
@@ -167,7 +167,7 @@ struct node {
         struct list waiting[2], locking; /* budget_work: by io_work.asked; those that have locks */
         bool lockers_turn;
         uint32_t running[2];
-    } memory;           /* budget.c */
+    } memory;           /* memory_budget.c */
     struct list traces; /* TRACE commands under way (trace.c) */
     struct scripts scripts;
     const struct local_row **locals; /* [command_index]: who answers it, if this node does */

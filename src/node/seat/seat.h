@@ -10,8 +10,8 @@
 #ifndef SYNOD_NODE_SEAT_SEAT_H
 #define SYNOD_NODE_SEAT_SEAT_H
 
-#include "node/core/budget.h"
-#include "node/core/slice.h"
+#include "node/core/memory_budget.h"
+#include "node/core/time_slice.h"
 #include "node/seat/group.h"
 #include "node/seat/lock_order.h"
 #include "node/seat/pin.h"

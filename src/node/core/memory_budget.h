@@ -1,8 +1,8 @@
 /* The node's memory budget: from three quarters of it on clients' commands are refused, and who
  * sends a large one is cut off; the rest is for what has begun by then. What the process has is
  * looked at each 10 ms, and sooner where much was allocated since, by whomever. */
-#ifndef SYNOD_NODE_CORE_BUDGET_H
-#define SYNOD_NODE_CORE_BUDGET_H
+#ifndef SYNOD_NODE_CORE_MEMORY_BUDGET_H
+#define SYNOD_NODE_CORE_MEMORY_BUDGET_H
 
 #include "node/core/core.h"
 

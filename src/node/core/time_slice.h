@@ -2,8 +2,8 @@
  * a turn that works for clients has a slice. What finds it over waits in one queue, first come,
  * first served, which has a slice of its own in each turn. What is light is not counted, and costs
  * no look at the clock. */
-#ifndef SYNOD_NODE_CORE_SLICE_H
-#define SYNOD_NODE_CORE_SLICE_H
+#ifndef SYNOD_NODE_CORE_TIME_SLICE_H
+#define SYNOD_NODE_CORE_TIME_SLICE_H
 
 #include "node/core/core.h"
 

@@ -1,4 +1,4 @@
-#include "node/core/budget.h"
+#include "node/core/memory_budget.h"
 #include "base/mem.h"
 
 #define LOOK_EVERY (10 * MS)

@@ -1,4 +1,4 @@
-#include "node/core/slice.h"
+#include "node/core/time_slice.h"
 
 #define BYTES_OF_NS 8 /* that are copied */
 

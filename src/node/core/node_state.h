@@ -1,6 +1,6 @@
 /* What struct node has of the rooms above, by value. */
-#ifndef SYNOD_NODE_CORE_PARTS_H
-#define SYNOD_NODE_CORE_PARTS_H
+#ifndef SYNOD_NODE_CORE_NODE_STATE_H
+#define SYNOD_NODE_CORE_NODE_STATE_H
 
 #include "node/core/peer.h"
 #include "base/rate_limit.h"
