@@ -39,7 +39,7 @@ static struct key_line *line_get_or_add(struct lock_queue *q, uint64_t hash)
 static void place_add(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct lock_claim *claim = ctx;
-    if (mode == LOCK_GROUP) return; /* a walk closes the group in its own way (txn_leader.c) */
+    if (mode == LOCK_GROUP) return; /* a walk closes the group in its own way (txn_locks.c) */
     struct key_line *line = line_get_or_add(claim->queue, hash64(key, 0));
     struct list *head = mode == LOCK_SHARED ? &line->shared : &line->exclusive, *before = head;
     while (before->prev != head && locks_older(&claim->request, &claim_at(before->prev)->request))

@@ -1,4 +1,4 @@
-/* Active expiry with a cold cache (node/seat/expire.c), and early flushes of deletions
+/* Active expiry with a cold cache (node/replica/expire.c), and early flushes of deletions
  * (node/hall/shadow.c). All times are simulated. */
 #include "cluster.h"
 

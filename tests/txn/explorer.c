@@ -9,7 +9,7 @@
  * prefix of what was not chosen; a coordinator is gone; a connection is lost with what was asked,
  * so that nobody knows whether it is done (a write; it may still arrive) or it is asked twice (a
  * read); a command was certainly not done; a coordinator gives up; a group with a record of a
- * transaction asks its anchor, or the anchor tells everybody and forgets, as node/seat/txn_leader.c
+ * transaction asks its anchor, or the anchor tells everybody and forgets, as node/replica/txn_locks.c
  * has it; an open owner is dropped.
  *
  * A transaction appends its own letter to the keys that it writes to, so that a key's value tells
@@ -464,7 +464,7 @@ static void coordinator_hears(const struct xask *a)
     machine_step(a->txn, event, a->group);
 }
 
-/* ---- recovery: node/seat/txn_leader.c ---- */
+/* ---- recovery: node/replica/txn_locks.c ---- */
 
 static void errand_ask(uint32_t g, uint32_t t, uint32_t to, uint8_t kind, bool commit)
 {

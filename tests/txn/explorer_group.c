@@ -1,6 +1,6 @@
 /* A group in the explorer's world: rows, a log whose last entries are not chosen yet, and a leader
  * with its lock table. Commands are the real ones, evaluated over a view as the node does it
- * (node/call/request.c, node/seat/txn_leader.c); the table is made anew for each from what the
+ * (node/call/request.c, node/replica/txn_locks.c); the table is made anew for each from what the
  * world says of it, and the world from what it is afterwards. */
 #include "explorer.h"
 
@@ -444,7 +444,7 @@ void group_choose(uint32_t g, uint32_t count)
     for (uint32_t i = 0; i < count; i++) group_chosen(g, &chosen[i]);
 }
 
-/* As node/seat/txn_leader.c: from the rows, and nothing else. */
+/* As node/replica/txn_locks.c: from the rows, and nothing else. */
 static void restore(uint32_t g, uint32_t t)
 {
     struct bytes record = pool_bytes(w->group[g].cell[1 + t]);

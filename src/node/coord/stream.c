@@ -1,4 +1,4 @@
-/* Streams over the states that are kept for snapshots (snapshot.h, seat/pin.c). */
+/* Streams over the states that are kept for snapshots (snapshot.h, replica/snapshot_pin.c). */
 #include "node/coord/snapshot.h"
 #include "base/assert.h"
 #include "base/mem.h"

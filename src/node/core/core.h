@@ -177,7 +177,7 @@ struct node {
     struct forgets *forgets; /* that are over everywhere (txn_forget.c) */
     struct list txns;    /* transactions over groups that clients of this node wait for (txn.c) */
     struct list cuts;    /* that are being made here (cut.c) */
-    struct list opens;   /* of snapshots: streams that wait until they may be read (pin.c) */
+    struct list opens;   /* of snapshots: streams that wait until they may be read (snapshot_pin.c) */
     struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
     struct list decrees; /* changes of the map that clients wait for (decree.c) */
     struct list undumps; /* payloads of RESTORE that are being read (restore.c) */

@@ -95,7 +95,7 @@ struct node_stats {
     uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
     uint64_t lock_conflicts;      /* attempts, in groups led here, that found a key locked */
     uint64_t txn_stalled;         /* attempts that released their locks early (coord/txn_stall.c) */
-    uint64_t txn_readers_aborted; /* in groups led here (seat/lock_order.c) */
+    uint64_t txn_readers_aborted; /* in groups led here (replica/lock_order.c) */
     /* Requests that were not executed, by cause (call/timeout.c, coord/txn_queue.h). */
     uint64_t refused_overload, refused_locked, refused_no_leader, refused_timeout;
     uint64_t cuts_made, cuts_void;      /* coordinated here; void: attempts */
@@ -144,7 +144,7 @@ struct usage {                     /* since the start, or CONFIG RESETSTAT (usag
         uint64_t count;
     } error[USAGE_ERRORS];
     uint64_t errors;
-    /* Of what is led here (seat/sample.c): a request until it could be evaluated; that; an entry
+    /* Of what is led here (replica/hot_keys.c): a request until it could be evaluated; that; an entry
      * until it was chosen. */
     struct spans queue, evaluate, peers;
     struct hot_key {

@@ -1,5 +1,5 @@
 /* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/SNAPSHOTS.md). What there is
- * is said by rows in group 0; what is in it, by the states that this node keeps (pin.c). */
+ * is said by rows in group 0; what is in it, by the states that this node keeps (snapshot_pin.c). */
 #include "node/coord/snapshot.h"
 #include "base/mem.h"
 #include "node/front/local.h"

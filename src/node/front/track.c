@@ -1,5 +1,5 @@
 /* Client-side caching. Leaders tell all nodes that have such clients of every key that they write
- * (seat/keys.c, post.c), and answer the writer when those have heard. A node remembers which of its
+ * (replica/key_watchers.c, post.c), and answer the writer when those have heard. A node remembers which of its
  * clients have asked for which key, from before it is read, and tells them once: behind the replies
  * that it makes stale.
  *

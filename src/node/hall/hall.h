@@ -7,7 +7,7 @@
 #ifndef SYNOD_NODE_HALL_HALL_H
 #define SYNOD_NODE_HALL_HALL_H
 
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 
 /* NULL: there is none of that id. */
 static inline struct group *group_named(const struct node *n, uint32_t id)

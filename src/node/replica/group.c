@@ -1,7 +1,7 @@
 /* A replica of one group: the glue between paxos (what must be agreed), the log (what must be
  * kept), peers (who must hear) and the shard (what is applied). Paxos' effects are carried out here
  * in the order in which they come. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"

@@ -4,10 +4,10 @@
  * A request that may wait for locks has one `struct lock_claim *`, at first NULL. These functions
  * set it when the request must wait. The request ends its claim with lock_order_leave once it has
  * run, leaves the group, or waits for its client. */
-#ifndef SYNOD_NODE_SEAT_LOCK_ORDER_H
-#define SYNOD_NODE_SEAT_LOCK_ORDER_H
+#ifndef SYNOD_NODE_REPLICA_LOCK_ORDER_H
+#define SYNOD_NODE_REPLICA_LOCK_ORDER_H
 
-#include "node/seat/group.h"
+#include "node/replica/group.h"
 #include "redis/command/command.h"
 
 /* Returns true if locks_take will grant the request now; owners in its way have then been aborted.

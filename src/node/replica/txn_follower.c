@@ -2,7 +2,7 @@
  * was told may have effects there that are not done yet, and a READONLY client is not to miss them.
  * Kept from the first such question on until the replica leads, or is another one. */
 #include "base/mutant.h"
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
 /* Where transactions over groups go on, each write of the log keeps their keys locked. */

@@ -1,7 +1,7 @@
 /* The key table of a leader: of a key who has it locked (shard/lock_table.h), whether it was written
  * since it was watched (shard/watch.h), and who waits for it (shard/wait_table.h). Whatever writes a key
  * passes here. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "shard/key_layout.h"
 #include "shard/effects.h"
 #include "redis/command/multi.h"

@@ -1,9 +1,9 @@
 /* Pinned states: a replica's data as of one log position, kept for a database snapshot
  * (docs/SNAPSHOTS.md). Used on the event loop only. */
-#ifndef SYNOD_NODE_SEAT_PIN_H
-#define SYNOD_NODE_SEAT_PIN_H
+#ifndef SYNOD_NODE_REPLICA_SNAPSHOT_PIN_H
+#define SYNOD_NODE_REPLICA_SNAPSHOT_PIN_H
 
-#include "node/seat/group.h"
+#include "node/replica/group.h"
 
 struct pin {
     struct list link; /* group->pins */

@@ -1,6 +1,6 @@
 /* What a replica keeps and for whom: how far it durably is, how far the others are, from where on
  * the log is needed, and when the engine has everything. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

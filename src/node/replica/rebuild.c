@@ -7,7 +7,7 @@
  * (transfer.c), and until then all may be called off. A wish is not kept on disk: what gave rise to
  * it does so again after a restart, and from the snapshot's beginning on the store itself says that
  * one is needed (shard/snapshot.h). */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 

@@ -5,7 +5,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
 #define WALK_WAIT                                                                                  \

@@ -2,7 +2,7 @@
  * locks"): their order, when their claims stall, and when they abort a reader. The data structures
  * are in shard/lock_table.h and shard/lock_queue.h. */
 #include "base/mutant.h"
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
 #define SLOW_HOLDER      (500 * MS)  /* a claim stalls behind an owner that began this long ago */

@@ -1,6 +1,6 @@
 /* A command is evaluated on a replica: at the leader over all that is pending, or (READONLY) over
  * what is applied. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/assert.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"

@@ -1,9 +1,9 @@
 /* A group as this node knows it, and the replica that it may have of it. */
-#ifndef SYNOD_NODE_SEAT_GROUP_H
-#define SYNOD_NODE_SEAT_GROUP_H
+#ifndef SYNOD_NODE_REPLICA_GROUP_H
+#define SYNOD_NODE_REPLICA_GROUP_H
 
 #include "node/core/core.h"
-#include "node/seat/expire.h"
+#include "node/replica/expire.h"
 #include "paxos/msg.h"
 #include "shard/lock_queue.h"
 #include "shard/shard.h"
@@ -195,16 +195,16 @@ struct group {
     } stranger[GROUP_STRANGERS];  /* replicas that spoke and are not in config: where they live */
     struct watch watch;           /* leader: what WATCH asks */
     struct waits waits;           /* leader: who waits for keys to be written (block.c) */
-    struct locks locks;           /* leader: what transactions over groups have (txn_leader.c) */
+    struct locks locks;           /* leader: what transactions over groups have (txn_locks.c) */
     struct lock_queue lock_queue; /* leader: requests that wait for locks (lock_order.c) */
     struct reshape_wait reshape;
-    struct cut_hold hold;     /* leader: replies are held for a cut (cut_leader.c) */
+    struct cut_hold hold;     /* leader: replies are held for a cut (snapshot_freeze.c) */
     struct buf hold_rows;     /* its `rows` */
-    struct locks prepared;    /* READONLY: who is, as this replica has it (txn_replica.c) */
+    struct locks prepared;    /* READONLY: who is, as this replica has it (txn_follower.c) */
     bool prepared_known;      /* ... since somebody asked */
     uint64_t told;            /* the newest position that a reply from another node came with */
     uint64_t stale_after;     /* READONLY: nothing is read here before, for a cut may be held */
-    struct list pins;         /* states of the replica here that are kept (pin.c) */
+    struct list pins;         /* states of the replica here that are kept (snapshot_pin.c) */
     uint64_t timed, timed_at; /* a position, and when it was proposed; 0: none */
     uint64_t quiet_until;     /* until then none begins here: something waits for their end */
     uint64_t quiet_age;       /* ... none that is younger than this */

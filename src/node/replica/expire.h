@@ -6,8 +6,8 @@
  * time, which leaves the other pool threads to flushes and to clients' reads.
  *
  * Threading: the event loop's. */
-#ifndef SYNOD_NODE_SEAT_EXPIRE_H
-#define SYNOD_NODE_SEAT_EXPIRE_H
+#ifndef SYNOD_NODE_REPLICA_EXPIRE_H
+#define SYNOD_NODE_REPLICA_EXPIRE_H
 
 #include "base/list.h"
 

@@ -1,6 +1,6 @@
 /* A replica from its opening to its end: its machine, its shard, what the log gives back at a
  * start, and the jump to a snapshot. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

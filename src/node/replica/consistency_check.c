@@ -2,7 +2,7 @@
  * that have applied as much must have the same; one that has not holds other data than its group: a
  * bug, memory that lies, or a replica that voted after it had forgotten. It is rebuilt from a peer.
  */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/mutant.h"
 
 /* Compares at a position that this one has passed, too. */

@@ -1,5 +1,5 @@
-#include "node/seat/expire.h"
-#include "node/seat/seat.h"
+#include "node/replica/expire.h"
+#include "node/replica/replica.h"
 #include "base/mem.h"
 #include "redis/encoding/string_value.h"
 #include "redis/encoding/fields.h"

@@ -1,6 +1,6 @@
 /* A cut of the whole database at the leader of one of its groups: what is held, until when, and
  * what is said of that (txn/freeze.h, redis/internal/db_snapshot.h, docs/SNAPSHOTS.md). */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/mutant.h"
 
 static void note_end(struct group *g)

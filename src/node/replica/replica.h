@@ -1,20 +1,20 @@
 /* seat: one replica at work. Paxos, its records in the log, its shard (group.c); its leaderships
- * (era.c); commands evaluated on it (run.c); its key table: locks (txn_leader.c), watches and
- * waiters (keys.c).
+ * (term.c); commands evaluated on it (evaluate.c); its key table: locks (txn_locks.c), watches and
+ * waiters (key_watchers.c).
  *
  * For `call`, which brings it commands, and `fleet`, which makes, moves and ends it. It knows no
  * client, no request and no other seat; what it has to tell goes through struct seat_hooks.
  *
- * It promises: what run.c answers may leave once its hold is HOLD_READY, and is then on disk at a
+ * It promises: what evaluate.c answers may leave once its hold is HOLD_READY, and is then on disk at a
  * majority and not stale; HOLD_NOT_DONE means that it never will be done. */
-#ifndef SYNOD_NODE_SEAT_SEAT_H
-#define SYNOD_NODE_SEAT_SEAT_H
+#ifndef SYNOD_NODE_REPLICA_REPLICA_H
+#define SYNOD_NODE_REPLICA_REPLICA_H
 
 #include "node/core/memory_budget.h"
 #include "node/core/time_slice.h"
-#include "node/seat/group.h"
-#include "node/seat/lock_order.h"
-#include "node/seat/pin.h"
+#include "node/replica/group.h"
+#include "node/replica/lock_order.h"
+#include "node/replica/snapshot_pin.h"
 
 struct timeline;
 
@@ -33,12 +33,12 @@ struct seat_hooks {
     void (*look)(struct alarm *group_look);
 };
 
-/* ---- agree.c ---- */
+/* ---- consistency_check.c ---- */
 enum agree_same { AGREE_UNKNOWN, AGREE_SAME, AGREE_OTHER };
 void agree_heard(struct group *g, struct group_peer *gp, const struct wire_state *s);
 void agree_forget(struct group *g); /* it has another state now */
 
-/* ---- cut_leader.c ---- */
+/* ---- snapshot_freeze.c ---- */
 /* At the leader of a group. Before and after one of a cut's commands is evaluated. */
 void cut_before(struct group *g);
 void cut_after(struct group *g);
@@ -47,7 +47,7 @@ bool cut_keeps(struct group *g, const struct hold *h); /* this one is */
 void cut_look(struct group *g);
 void cut_era_end(struct group *g);
 
-/* ---- era.c ---- */
+/* ---- term.c ---- */
 void group_era_begin(struct group *g);
 void group_era_end(struct group *g);
 void group_eras_look(struct group *g);
@@ -72,7 +72,7 @@ void group_configured(struct group *g);       /* looks whether the configuration
 /* Time has passed for its machine. */
 void group_tick(struct group *g);
 
-/* ---- keep.c ---- */
+/* ---- retention.c ---- */
 void group_hint_note(struct group *g, uint64_t chosen, uint64_t log_lsn);
 void group_flush_done(void *ctx, struct shard *s, int error);
 uint64_t group_durable_chosen(struct group *g);
@@ -86,7 +86,7 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
 /* ns that what a replica here shows may be behind its leader; UINT64_MAX: nobody knows. */
 uint64_t group_staleness(struct group *g);
 
-/* ---- keys.c ---- */
+/* ---- key_watchers.c ---- */
 /* Leader: a key was written to, or any may have been; or who waits is to ask again. */
 void seat_wake(struct group *g, struct bytes key);
 void seat_wake_all(struct group *g);
@@ -105,7 +105,7 @@ static inline uint64_t seat_writer(uint16_t node, uint64_t client)
     return (uint64_t)node << 56 | client;
 }
 
-/* ---- life.c ---- */
+/* ---- open.c ---- */
 bool group_open(struct group *g, const struct shard_record *r, char *error, size_t error_size);
 void group_stop(struct group *g); /* the machine is gone; the shard stays */
 bool group_open_shard(struct group *g, char *error, size_t error_size);
@@ -161,7 +161,7 @@ void rebuild_blind(struct group *g);
 void rebuild_over(struct group *g); /* it has another state now, or none */
 void rebuild_look(struct group *g);
 
-/* ---- run.c ---- */
+/* ---- evaluate.c ---- */
 #define REPLY_MAX                                                                                  \
     (64u << 20) /* bytes of one command's reply in one group: it travels in one frame */
 #define TEXT_FULL                                                                                  \
@@ -224,7 +224,7 @@ uint64_t seat_work_max(const struct node *n, const struct command *cmd, const st
 /* node_equip for a view on another thread. The caller releases the users when that is done. */
 struct users *seat_equip_away(struct node *n, uint32_t ticket, struct view *v);
 
-/* ---- sample.c ---- */
+/* ---- hot_keys.c ---- */
 #define SAMPLE_EVERY 128 /* of so many evaluations one is looked at */
 void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
                     uint64_t began);
@@ -244,7 +244,7 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
 /* Lines of text, each ending in a line feed, and then a reply: as one array. */
 void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply);
 
-/* ---- txn_leader.c ---- */
+/* ---- txn_locks.c ---- */
 /* Of a transaction that begins now. */
 struct txn_id txn_new_id(struct node *n);
 uint64_t txn_age(struct node *n);
@@ -271,7 +271,7 @@ bool txn_quiet_in_turn(struct group *g);
 /* The split or merge is applied: transactions may begin again. */
 void txn_quiet_end(struct group *g);
 
-/* ---- txn_replica.c ---- */
+/* ---- txn_follower.c ---- */
 /* Who is prepared, as a replica knows that does not lead. */
 void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes value,
                      bool deleted);

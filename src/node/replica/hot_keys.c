@@ -1,7 +1,7 @@
 /* Samples of what a node leads: how long stages take, and which keys are hot. These are found as by
  * Misra and Gries ("Finding repeated elements", 1982): a key that has more than a 33rd of all is
  * among them. Weights are halved every ten seconds. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/hash.h"
 #include "redis/command/multi.h"
 

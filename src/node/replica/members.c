@@ -1,5 +1,5 @@
 /* Who is in a group, who leads it or should, and which slots are its. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 
 static uint16_t node_of_member(const struct group *g, uint16_t replica)
 {

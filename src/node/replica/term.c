@@ -1,7 +1,7 @@
 /* Leaderships of a group here, one after another: each is an era. What was evaluated in one is
  * answered when the positions it saw are chosen; of an era that was lost, when their fate is known.
  */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

@@ -6,7 +6,7 @@
  *
  * From CUT_LEASE_LEVEL on, the row in group 0 decides how long a state is kept (coord/lease.c). The
  * pin's own deadline then matters only while group 0 cannot be reached. */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/mem.h"
 #include "redis/internal/db_snapshot.h"
 

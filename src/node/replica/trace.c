@@ -6,7 +6,7 @@
  * a traced reply is: size of the text:4, text, the command's own reply. What is asked of a group
  * for a transaction is told in one line, which its coordinator puts beside its own (txn_trace.c).
  */
-#include "node/seat/seat.h"
+#include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/internal/participant.h"
