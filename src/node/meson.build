@@ -7,7 +7,7 @@ node_sources = files(
   'replica/retention.c', 'replica/key_watchers.c', 'replica/open.c', 'replica/lock_order.c', 'replica/members.c',
   'replica/snapshot_pin.c', 'replica/rebuild.c', 'replica/evaluate.c', 'replica/hot_keys.c', 'replica/trace.c',
   'replica/txn_locks.c', 'replica/txn_follower.c',
-  'hall/check.c', 'hall/flush.c', 'hall/hall.c', 'hall/scrub.c', 'hall/shadow.c',
+  'groups/inspect.c', 'groups/flush.c', 'groups/groups.c', 'groups/scrub.c', 'groups/shadow.c',
   'call/ahead.c', 'call/away.c', 'call/call.c', 'call/last_reply.c', 'call/line.c',
   'call/park.c', 'call/request.c', 'call/room.c', 'call/route.c', 'call/spread.c',
   'call/timeout.c', 'call/wait.c',

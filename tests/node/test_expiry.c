@@ -1,5 +1,5 @@
 /* Active expiry with a cold cache (node/replica/expire.c), and early flushes of deletions
- * (node/hall/shadow.c). All times are simulated. */
+ * (node/groups/shadow.c). All times are simulated. */
 #include "cluster.h"
 
 #define OK           "+OK\r\n"

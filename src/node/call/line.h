@@ -2,7 +2,7 @@
 #ifndef SYNOD_NODE_CALL_LINE_H
 #define SYNOD_NODE_CALL_LINE_H
 
-#include "node/hall/hall.h"
+#include "node/groups/groups.h"
 #include "redis/protocol/resp.h"
 
 struct answer { /* one a command, in order */

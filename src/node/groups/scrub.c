@@ -7,7 +7,7 @@
  * what they have, the store lets go of the file and of all that they have, in one step
  * (shard_mend). Where some group has no other replica the file stays, and what can be read of it is
  * served. */
-#include "node/hall/hall.h"
+#include "node/groups/groups.h"
 #include "base/mem.h"
 
 #define PASS        (86400ull * 1000 * MS) /* for all files */

@@ -1,4 +1,4 @@
-#include "node/hall/hall.h"
+#include "node/groups/groups.h"
 #include "base/assert.h"
 #include "base/mem.h"
 

@@ -1,11 +1,11 @@
-/* hall: the seats of a node together. Which there are, and which has a slot (hall.c); whose memory
+/* hall: the seats of a node together. Which there are, and which has a slot (groups.c); whose memory
  * goes to the store next (flush.c); which of them a damaged file concerns (scrub.c); what checkers
- * see (check.c).
+ * see (inspect.c).
  *
  * For all rooms above. It is the first that knows of more than one seat (tools/layers). A group
  * that is there stays where it is for the node's life. */
-#ifndef SYNOD_NODE_HALL_HALL_H
-#define SYNOD_NODE_HALL_HALL_H
+#ifndef SYNOD_NODE_GROUPS_GROUPS_H
+#define SYNOD_NODE_GROUPS_GROUPS_H
 
 #include "node/replica/replica.h"
 
@@ -22,7 +22,7 @@ static inline enum hold_state hold_state(const struct node *n, const struct hold
     return state == HOLD_READY && h->round > n->stale.told ? HOLD_WAIT : state;
 }
 
-/* ---- hall.c ---- */
+/* ---- groups.c ---- */
 struct group *group_at(struct node *n, uint32_t id); /* made if it is not there */
 void ring_route(struct node *n);                     /* slots to groups, anew */
 /* Some other group has slots of this one, and not on disk yet. */
@@ -31,7 +31,7 @@ uint32_t pins_of(const struct node *n, uint64_t cut);
 /* That has all of them; NULL: none. */
 struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi);
 
-/* ---- check.c, flush.c, scrub.c, shadow.c ---- */
+/* ---- inspect.c, flush.c, scrub.c, shadow.c ---- */
 void seats_check(struct node *n);
 void seats_flush(struct node *n);
 void scrub_init(struct node *n);

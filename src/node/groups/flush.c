@@ -1,5 +1,5 @@
 /* What the replicas of a node have in memory goes to the engine, one at a time. */
-#include "node/hall/hall.h"
+#include "node/groups/groups.h"
 
 #define LOOK_EVERY        (50 * MS)
 #define ENGINE_LOOK_EVERY (1000 * MS)

@@ -1,5 +1,5 @@
 /* What checkers see of a node (node.h). */
-#include "node/hall/hall.h"
+#include "node/groups/groups.h"
 #include "base/assert.h"
 
 bool node_group(struct node *n, uint32_t group, struct node_group_view *out)

@@ -8,7 +8,7 @@
  *
  * Deleted values also stay in the log, for as long as any group has an unflushed entry in an older
  * segment. So a node that has become quiet after writing much flushes every group once. */
-#include "node/hall/hall.h"
+#include "node/groups/groups.h"
 #include "base/mem.h"
 
 #define ROUND_EVERY  (5000 * MS)
