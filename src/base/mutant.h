@@ -159,7 +159,7 @@ enum mutant {
     MUTANT_WORD_HASTY = 182,    /* nil is said before all groups were heard */
     MUTANT_WORD_PREPARED = 183, /* who waits is woken when a transaction is prepared, not applied */
     MUTANT_POP_FOR_DEAD = 184,  /* who has hung up waits on, and takes what comes */
-    /* what is sent again (src/node/call) */
+    /* what is sent again (src/node/router) */
     MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
     /* versions (src/node/fleet) */
     MUTANT_LEVEL_HASTY = 186, /* the level rises while a node is away */

@@ -1,6 +1,6 @@
 /* A group in the explorer's world: rows, a log whose last entries are not chosen yet, and a leader
  * with its lock table. Commands are the real ones, evaluated over a view as the node does it
- * (node/call/request.c, node/replica/txn_locks.c); the table is made anew for each from what the
+ * (node/router/request.c, node/replica/txn_locks.c); the table is made anew for each from what the
  * world says of it, and the world from what it is afterwards. */
 #include "explorer.h"
 

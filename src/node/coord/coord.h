@@ -8,7 +8,7 @@
 #ifndef SYNOD_NODE_COORD_COORD_H
 #define SYNOD_NODE_COORD_COORD_H
 
-#include "node/call/request.h"
+#include "node/router/request.h"
 
 /* ---- cut.c ---- */
 /* A cut of the whole database, at its coordinator. Answers r, whose end is its own, with the

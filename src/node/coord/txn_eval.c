@@ -9,7 +9,7 @@
 #include "base/crash.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "node/call/last_reply.h"
+#include "node/router/last_reply.h"
 #include "node/coord/txn.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"

@@ -94,7 +94,7 @@ struct node {
     uint64_t clients_at; /* when to look at them again (clients_look) */
     uint64_t client_id, request_id;
     struct map requests_by_id; /* forwarded ones: id -> request */
-    struct list wants;         /* ... that wait for room for their replies (room.c) */
+    struct list wants;         /* ... that wait for room for their replies (flow_control.c) */
     uint32_t blocked_count;
     struct map first_of;    /* of peers: asker and group -> the first request that waits */
     size_t reply_wanted;    /* bytes, of the reply for which there was no room (seat_run) */
@@ -163,7 +163,7 @@ struct node {
     int64_t begin_ms_max; /* BEGIN: the longest TIMEOUT that a client may ask for */
     struct {
         uint64_t seen, taken, at; /* resident bytes and mem_taken at the last look; the next one */
-        uint64_t allowed; /* bytes of large replies that leaders were told to send (room.c) */
+        uint64_t allowed; /* bytes of large replies that leaders were told to send (flow_control.c) */
         struct list waiting[2], locking; /* budget_work: by io_work.asked; those that have locks */
         bool lockers_turn;
         uint32_t running[2];

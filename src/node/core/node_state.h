@@ -96,7 +96,7 @@ struct node_stats {
     uint64_t lock_conflicts;      /* attempts, in groups led here, that found a key locked */
     uint64_t txn_stalled;         /* attempts that released their locks early (coord/txn_stall.c) */
     uint64_t txn_readers_aborted; /* in groups led here (replica/lock_order.c) */
-    /* Requests that were not executed, by cause (call/timeout.c, coord/txn_queue.h). */
+    /* Requests that were not executed, by cause (router/timeout.c, coord/txn_queue.h). */
     uint64_t refused_overload, refused_locked, refused_no_leader, refused_timeout;
     uint64_t cuts_made, cuts_void;      /* coordinated here; void: attempts */
     uint64_t hold_last_ns, hold_max_ns; /* of groups led here, for cuts */

@@ -46,7 +46,7 @@ struct peer {
     uint64_t report_at;
     struct peer_watch watch;
     struct list forwarded; /* requests sent on `out`, in order */
-    size_t allowed;        /* bytes of large replies that are under way to here (room.c) */
+    size_t allowed;        /* bytes of large replies that are under way to here (flow_control.c) */
     struct buf commands;   /* rows for `out` */
     struct buf replies;    /* rows for `in` */
     struct buf out_frames, in_frames; /* of this turn; all leave at its end, */

@@ -9,7 +9,7 @@
 #ifndef SYNOD_NODE_FLEET_FLEET_H
 #define SYNOD_NODE_FLEET_FLEET_H
 
-#include "node/call/request.h"
+#include "node/router/request.h"
 
 struct fleet_hooks {
     void (*users)(struct node *n, struct bytes row); /* the map has others */

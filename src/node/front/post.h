@@ -10,7 +10,7 @@
 #ifndef SYNOD_NODE_FRONT_POST_H
 #define SYNOD_NODE_FRONT_POST_H
 
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "redis/command/message.h"
 
 #define LISTENER_BEHIND_MAX (32u << 20) /* bytes that wait for a subscriber: then it is cut off */

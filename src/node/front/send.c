@@ -1,10 +1,10 @@
 /* A client's command on keys goes to its group: it is evaluated at once if that is led here, else
- * it becomes a request (call/request.c, whose top says how order is kept); or a transaction, if its
+ * it becomes a request (router/request.c, whose top says how order is kept); or a transaction, if its
  * keys are of several. */
 #include "node/front/front.h"
 #include "base/assert.h"
 #include "base/crash.h"
-#include "node/call/last_reply.h"
+#include "node/router/last_reply.h"
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
 

@@ -211,7 +211,7 @@ static bool scan_one(void *ctx, uint64_t place, const struct object *o)
 }
 
 /* SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: this group's part of a page, which the node of
- * the client makes of one group's after another (node/call/spread.c). Looks at COUNT keys (more
+ * the client makes of one group's after another (node/router/fanout.c). Looks at COUNT keys (more
  * only where hashes are equal), whether they match or not. The reply: the cursor, how many keys
  * were looked at, the keys. */
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)

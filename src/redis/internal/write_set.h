@@ -1,5 +1,5 @@
 /* Effects that were made elsewhere: by the coordinator of a transaction, or on another thread
- * (node/call/away.c), while their keys were locked. Who makes them cannot know which ids its new
+ * (node/router/offload.c), while their keys were locked. Who makes them cannot know which ids its new
  * objects get: it counts them from MADE_OBJIDS on, and here they become the group's own. */
 #ifndef SYNOD_REDIS_INTERNAL_WRITE_SET_H
 #define SYNOD_REDIS_INTERNAL_WRITE_SET_H

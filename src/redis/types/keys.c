@@ -499,7 +499,7 @@ static bool has_job_rows(struct view *v)
 
 /* FLUSHDB wipes the group like FLUSHALL only if that loses nothing but keys of database 0: no other
  * database, idempotency token or job. Otherwise it returns the number of keys, and the client's
- * node deletes them page by page (node/call/spread.c). */
+ * node deletes them page by page (node/router/fanout.c). */
 static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (v->db || v->mixed || has_job_rows(v)) return reply_i64(out, view_keys(v));

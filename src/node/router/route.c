@@ -1,5 +1,5 @@
 /* Where a command belongs: its keys, their slots, their group. */
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/scan.h"

@@ -1,6 +1,6 @@
 /* A client: its connection, and the line in which its answers wait. */
-#ifndef SYNOD_NODE_CALL_LINE_H
-#define SYNOD_NODE_CALL_LINE_H
+#ifndef SYNOD_NODE_ROUTER_CLIENT_QUEUE_H
+#define SYNOD_NODE_ROUTER_CLIENT_QUEUE_H
 
 #include "node/groups/groups.h"
 #include "redis/protocol/resp.h"
@@ -96,7 +96,7 @@ struct client {
     uint64_t commands, in_bytes;
 };
 
-/* ---- line.c ---- */
+/* ---- client_queue.c ---- */
 void client_unblock(struct client *c);
 void client_pause(struct client *c); /* or goes on, if it may */
 struct request *

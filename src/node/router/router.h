@@ -7,8 +7,8 @@
  *
  * It promises: commands of one client for one group are done in their order, none twice, and each
  * is answered within its deadline. */
-#ifndef SYNOD_NODE_CALL_CALL_H
-#define SYNOD_NODE_CALL_CALL_H
+#ifndef SYNOD_NODE_ROUTER_ROUTER_H
+#define SYNOD_NODE_ROUTER_ROUTER_H
 
 #include "redis/command/command.h"
 #include "redis/protocol/reply_parse.h"
@@ -37,7 +37,7 @@ struct call {
 void call_group(struct node *n, uint32_t group, const struct call *c);
 /* To the group that has this slot by then. The request lives until `done` has returned. */
 struct request *call_slot(struct node *n, uint16_t slot, const struct call *c);
-/* A part of what `parent` asks of several groups; its reply is added to the parent's (spread.c). */
+/* A part of what `parent` asks of several groups; its reply is added to the parent's (fanout.c). */
 struct request *call_part(struct request *parent, const struct command *cmd,
                           const struct cmd_args *a, uint32_t group);
 /* One that is sent nowhere: a coordinator on this node sees to it, and ends it by request_done. */

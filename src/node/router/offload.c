@@ -16,7 +16,7 @@
  * its keys first, in the turn in which what it watches was looked at; others go on reading them.
  * Its effects are done by an evaluation like any other, if it has the locks still; else it begins
  * again, as old as it was. */
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"

@@ -1,6 +1,6 @@
 /* The causes for which a request runs out of time, and their error replies. Event loop only. */
-#ifndef SYNOD_NODE_CALL_TIMEOUT_H
-#define SYNOD_NODE_CALL_TIMEOUT_H
+#ifndef SYNOD_NODE_ROUTER_TIMEOUT_H
+#define SYNOD_NODE_ROUTER_TIMEOUT_H
 
 struct node;
 struct request;

@@ -7,11 +7,11 @@
  * yet stops what comes behind it from the same client (`barrier` here, the group's waiting list at
  * the leader); what came back after a change of leader is sent again one by one, and none before
  * all that is under way to its group came back. */
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "base/assert.h"
 #include "base/crash.h"
 #include "base/mem.h"
-#include "node/call/last_reply.h"
+#include "node/router/last_reply.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
@@ -749,7 +749,7 @@ static bool same_group(const struct request *a, const struct request *b)
 }
 
 /* Of what came later only that of its own group is waited for: elsewhere something may wait for
- * room, which it gets once all before it is answered (room.c). Who finds that in its own group
+ * room, which it gets once all before it is answered (flow_control.c). Who finds that in its own group
  * comes too late (regains_its_turn). */
 bool request_follows(const struct client *c, const struct request *r)
 {

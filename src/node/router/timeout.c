@@ -1,5 +1,5 @@
 /* Why a waiting request ran out of time. Every reply made here means "not executed". */
-#include "node/call/request.h"
+#include "node/router/request.h"
 
 #define NOT_EXECUTED "; nothing was changed, send it again"
 

@@ -1,5 +1,5 @@
-#include "node/call/last_reply.h"
-#include "node/call/request.h"
+#include "node/router/last_reply.h"
+#include "node/router/request.h"
 
 /* Replies are matched to commands by their order, so all earlier ones must have been sent. */
 static void send_to_client(struct client *c, uint32_t own_answers)

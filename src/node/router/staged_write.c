@@ -7,7 +7,7 @@
  * Whatever becomes of the request until its command runs, nothing has happened that anybody sees;
  * after another leadership, or elsewhere, it begins again. */
 #include "base/mem.h"
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/write_set.h"
 #include "redis/internal/participant.h"

@@ -1,5 +1,5 @@
 /* A client's answers stand in a line, in the order of its commands; and how much may wait in it. */
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -9,7 +9,7 @@
 #define CLIENT_REPLIES_MAX IO_OUT_HIGH  /* bytes, but for the last of them */
 #define CLIENT_ASYNC_MAX   (8u << 20)   /* bytes of arguments that its requests hold */
 #define ROOM_MIN           1024u        /* for a reply; so some 1000 of a client are under way */
-#define ROOM_MAX           (256u << 10) /* without asking: larger ones come one by one (room.c) */
+#define ROOM_MAX           (256u << 10) /* without asking: larger ones come one by one (flow_control.c) */
 
 #define SLOW_WORDS 32 /* of a command, and bytes of each, that are kept, as in Redis; */
 #define SLOW_WORD  128

@@ -1,10 +1,10 @@
-/* A call that must wait is a request: of a client, of another node, or of this one (call.h). */
-#ifndef SYNOD_NODE_CALL_REQUEST_H
-#define SYNOD_NODE_CALL_REQUEST_H
+/* A call that must wait is a request: of a client, of another node, or of this one (router.h). */
+#ifndef SYNOD_NODE_ROUTER_REQUEST_H
+#define SYNOD_NODE_ROUTER_REQUEST_H
 
-#include "node/call/call.h"
-#include "node/call/line.h"
-#include "node/call/timeout.h"
+#include "node/router/router.h"
+#include "node/router/client_queue.h"
+#include "node/router/timeout.h"
 #include "redis/command/admission.h"
 
 struct call_hooks {
@@ -63,7 +63,7 @@ struct request {
     uint64_t origin_id, origin_client;
     struct request *parent; /* a command that is spread over groups */
 
-    /* room.c. Where it is forwarded from: */
+    /* flow_control.c. Where it is forwarded from: */
     uint16_t sent_to;  /* the leader's node */
     size_t room;       /* bytes for its reply there */
     size_t wanted;     /* the reply takes so much, and waits for room; 0: it does not */
@@ -89,9 +89,9 @@ struct request {
     struct slice_waiter slice; /* it is WAITING in its group's list meanwhile */
     struct space_fetch fetch;
     bool lengthy;        /* it takes long: it is done off the reactor */
-    struct away *away;   /* ... and as far as that is; NULL: not begun (away.c) */
+    struct away *away;   /* ... and as far as that is; NULL: not begun (offload.c) */
     uint64_t age;        /* ... as a transaction's, if it needs locks for that; 0: none yet */
-    struct ahead *ahead; /* what is written of it before it runs; NULL: nothing (ahead.c) */
+    struct ahead *ahead; /* what is written of it before it runs; NULL: nothing (staged_write.c) */
 
     struct blocked *blocked; /* its client waits, or waited, for a key (block.c); else NULL */
     struct waiter *waiter;   /* at the leader: in group->waits, and nowhere else */
@@ -116,7 +116,7 @@ struct request {
     uint16_t slot;
     uint16_t slot_hi; /* of a child: it concerns the slots [slot, slot_hi); else 0 */
     uint64_t began;
-    /* Of the node itself (call.h). */
+    /* Of the node itself (router.h). */
     call_done *done;
     void *done_ctx;
 
@@ -210,7 +210,7 @@ void request_call_off_locks(struct group *g, struct txn_id id);
 /* It ends without a reply of its own. */
 void request_status(struct request *r, enum wire_status status);
 
-/* ---- ahead.c ---- */
+/* ---- staged_write.c ---- */
 /* Of what is too large for one entry. ahead_write, each time that the leader looks at it.
  * True: the command may run, with what ahead_tell adds to its options. */
 struct bytes ahead_string(const struct command *cmd, const struct cmd_args *a); /* or nothing */
@@ -218,7 +218,7 @@ bool ahead_write(struct request *r, struct group *g, const struct made *made);  
 void ahead_tell(struct request *r, struct run_options *o);
 void ahead_free(struct request *r);
 
-/* ---- away.c ---- */
+/* ---- offload.c ---- */
 /* Copies of rows for whoever reads a kept state, until they are freed together. Who walks a
  * collection comes to the same row again and again. {0}: none */
 struct lent {
@@ -239,7 +239,7 @@ bool away_has_locks(struct request *r, struct group *g);
 const struct made *away_made(const struct request *r); /* NULL: not yet; good until away_free */
 void away_free(struct request *r); /* what there is of it; nothing is under way */
 
-/* ---- park.c ---- */
+/* ---- key_wait.c ---- */
 /* Of a SYNOD AWAIT of this node's: it says for how long its client has waited now. */
 void park_note_age(struct request *q);
 /* At the leader: r, a SYNOD AWAIT, waits until one of its keys is written to; or is woken. */
@@ -247,7 +247,7 @@ void park_begin(struct request *r, struct group *g);
 void park_end(struct request *r);
 void park_woken(void *ctx, void *who);
 
-/* ---- room.c ---- */
+/* ---- flow_control.c ---- */
 void rooms_turn(struct node *n); /* lets large replies come whose turn it is */
 void room_told(struct peer *p, const struct wire_command *w); /* about one that waits for room */
 /* The leader says how much its reply takes; it is not forwarded any
@@ -267,7 +267,7 @@ bool order_is_locked_out(const struct request *r);
 void order_waits(struct request *r);  /* those that come later stay behind it from now on; */
 void order_passes(struct request *r); /* ... and not any more */
 
-/* ---- spread.c ---- */
+/* ---- fanout.c ---- */
 void request_spread(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* Makes and starts a child of `parent` for one group's slots [slot_lo, slot_hi), or
  * (slot_hi 0) for the group, whatever slots it has; and: a child has its reply. */
@@ -279,7 +279,7 @@ void spread_narrow(struct request *child);
 bool spread_counts(const struct group *g);
 void spread_child_done(struct request *parent, struct request *child);
 
-/* ---- wait.c ---- */
+/* ---- wait_replicas.c ---- */
 struct request *request_wait_replicas(struct client *c, const struct command *cmd,
                                       const struct cmd_args *a, uint64_t timeout_ms);
 /* Answers a WAIT: so many replicas have it. */

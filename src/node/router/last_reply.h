@@ -5,8 +5,8 @@
  * with an error. The error is true, because effects leave a node only at the end of a loop
  * iteration. This is best effort: it needs an idle socket and a crash on the event loop's thread.
  */
-#ifndef SYNOD_NODE_CALL_LAST_REPLY_H
-#define SYNOD_NODE_CALL_LAST_REPLY_H
+#ifndef SYNOD_NODE_ROUTER_LAST_REPLY_H
+#define SYNOD_NODE_ROUTER_LAST_REPLY_H
 
 #include "base/bytes.h"
 

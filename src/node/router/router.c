@@ -1,4 +1,4 @@
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
 

@@ -7,7 +7,7 @@
  * that leader. So replies that nobody can take are not computed, and what a node may be sent is
  * known before it is: for each client IO_OUT_HIGH and one reply, of large ones ALLOWED_MAX a
  * leader. */
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "base/assert.h"
 #include "base/hash.h"
 

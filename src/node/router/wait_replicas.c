@@ -1,5 +1,5 @@
 /* WAIT: how many replicas have what a connection wrote. */
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "base/mem.h"
 
 #include <stdio.h>

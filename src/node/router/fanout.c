@@ -4,7 +4,7 @@
  *
  * Clients of a server that redirects ask every master and add up: there a node reads its own slots
  * only. */
-#include "node/call/request.h"
+#include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/command/scan.h"
