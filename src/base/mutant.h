@@ -226,7 +226,7 @@ enum mutant {
     MUTANT_REPLY_UNCHECKED = 231,  /* a reply grows without limit while nothing is read */
     MUTANT_MEMORY_UNCHECKED = 232, /* a command's working memory has no limit */
     MUTANT_LENT_UNCHECKED = 233,   /* a command on another thread keeps any number of rows */
-    /* waiting for locks (src/node/replica/lock_order.c, src/node/coord/txn_stall.c) */
+    /* waiting for locks (src/node/replica/lock_order.c, src/node/coordinator/txn_stall.c) */
     MUTANT_LOCK_OVERTAKES = 265,      /* a younger LOCK overtakes a waiting request */
     MUTANT_LOCK_WRITER_OLDEST = 266,  /* a waiting command is older than the present owners */
     MUTANT_LOCK_READER_STAYS = 267,   /* a writer never aborts a reader */

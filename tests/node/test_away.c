@@ -1,4 +1,4 @@
-/* Writes and transactions that take long: on another thread (node/router/offload.c, coord/txn_away.c),
+/* Writes and transactions that take long: on another thread (node/router/offload.c, coordinator/txn_offload.c),
  * and into the log in pieces (node/router/staged_write.c). Key a is of group 3, b and c are of others. */
 #include "cluster.h"
 #include "node/core/clock.h"

@@ -2,7 +2,7 @@
  * state itself; and what is asked within a walk costs no reading of its own. */
 #include "test.h"
 #include "base/prng.h"
-#include "node/coord/read_ahead.h"
+#include "node/coordinator/read_ahead.h"
 
 #define ROWS 4000
 

@@ -174,9 +174,9 @@ struct node {
     struct scrub *scrub;
     struct expiry *expiry;
     struct shadows *shadows;
-    struct forgets *forgets; /* that are over everywhere (txn_forget.c) */
-    struct list txns;    /* transactions over groups that clients of this node wait for (txn.c) */
-    struct list cuts;    /* that are being made here (cut.c) */
+    struct forgets *forgets; /* that are over everywhere (txn_gc.c) */
+    struct list txns;    /* transactions over groups that clients of this node wait for (txn_coordinator.c) */
+    struct list cuts;    /* that are being made here (db_snapshot.c) */
     struct list opens;   /* of snapshots: streams that wait until they may be read (snapshot_pin.c) */
     struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
     struct list decrees; /* changes of the map that clients wait for (decree.c) */

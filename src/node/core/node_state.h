@@ -65,7 +65,7 @@ struct leave { /* of a node that stops (leave.c) */
     uint64_t asked; /* commands of peers, at the last look */
 };
 
-struct snapshot_poll { /* the periodic read of snapshot leases (coord/lease.c) */
+struct snapshot_poll { /* the periodic read of snapshot leases (coordinator/snapshot_lease.c) */
     uint64_t next_at, asked_at;
     bool pending;
 };
@@ -76,7 +76,7 @@ struct append_mark { /* which of a group's appends a log record was */
     struct group *group;
 };
 
-struct txn_queue {     /* transactions that wait for contended keys (coord/txn_queue.h) */
+struct txn_queue {     /* transactions that wait for contended keys (coordinator/txn_queue.h) */
     struct map keys;   /* hash of an owned key -> its FIFO */
     uint32_t waiting;  /* in all FIFOs */
     uint64_t arrivals; /* transactions that ever waited */
@@ -94,9 +94,9 @@ struct node_stats {
     uint64_t stuck; /* clients that were closed for reading nothing */
     uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
     uint64_t lock_conflicts;      /* attempts, in groups led here, that found a key locked */
-    uint64_t txn_stalled;         /* attempts that released their locks early (coord/txn_stall.c) */
+    uint64_t txn_stalled;         /* attempts that released their locks early (coordinator/txn_stall.c) */
     uint64_t txn_readers_aborted; /* in groups led here (replica/lock_order.c) */
-    /* Requests that were not executed, by cause (router/timeout.c, coord/txn_queue.h). */
+    /* Requests that were not executed, by cause (router/timeout.c, coordinator/txn_queue.h). */
     uint64_t refused_overload, refused_locked, refused_no_leader, refused_timeout;
     uint64_t cuts_made, cuts_void;      /* coordinated here; void: attempts */
     uint64_t hold_last_ns, hold_max_ns; /* of groups led here, for cuts */

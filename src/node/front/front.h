@@ -10,7 +10,7 @@
 #ifndef SYNOD_NODE_FRONT_FRONT_H
 #define SYNOD_NODE_FRONT_FRONT_H
 
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 #include "node/fleet/fleet.h"
 #include "node/front/post.h"
 #include "node/work/job.h"

@@ -1,6 +1,6 @@
 /* MULTI, EXEC, DISCARD, WATCH, UNWATCH. Commands are queued here, at the client's node; EXEC sends
  * them to the leader of their group as one command (redis/command/multi.h), where they are evaluated
- * together and become one entry of its log; those of several groups are evaluated here (txn.c).
+ * together and become one entry of its log; those of several groups are evaluated here (txn_coordinator.c).
  * What the node answers by itself (PING) is answered when EXEC comes, and travels as a reply. */
 #include "node/front/front.h"
 #include "base/mem.h"

@@ -1,6 +1,6 @@
 /* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/SNAPSHOTS.md). What there is
  * is said by rows in group 0; what is in it, by the states that this node keeps (snapshot_pin.c). */
-#include "node/coord/snapshot.h"
+#include "node/coordinator/snapshot_read.h"
 #include "base/mem.h"
 #include "node/front/local.h"
 #include "node/front/front.h"

@@ -1,7 +1,7 @@
 /* SYNOD STATUS (the JSON that cli/status.h describes) and SYNOD DIGEST. */
 #include "node/front/front.h"
 #include "base/mem.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 
 #include <jansson.h>
 

@@ -4,7 +4,7 @@
  * the snapshot is dropped, when the replica leaves, and with the node's life: but a node that
  * starts again and applies the SNAP once more, for its store was older, keeps it again.
  *
- * From CUT_LEASE_LEVEL on, the row in group 0 decides how long a state is kept (coord/lease.c). The
+ * From CUT_LEASE_LEVEL on, the row in group 0 decides how long a state is kept (coordinator/snapshot_lease.c). The
  * pin's own deadline then matters only while group 0 cannot be reached. */
 #include "node/replica/replica.h"
 #include "base/mem.h"

@@ -83,7 +83,7 @@ struct client {
     struct tracker *tracker;     /* CLIENT TRACKING (track.c); NULL: off */
     uint64_t pushes_after;
     struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
-    struct session *session; /* BEGIN (session.c); NULL: none */
+    struct session *session; /* BEGIN (txn_interactive.c); NULL: none */
     uint64_t *written;       /* bit per group: written to since the last WAIT; NULL: none */
     uint32_t written_words;
     char name[64], lib_name[64], lib_version[32];

@@ -26,7 +26,7 @@ bool script_goes_abroad(struct node *n, const struct command *cmd, const struct 
 }
 
 /* A command with more keys is a transaction, even if all are of one group: then they are locked and
- * read in pieces (txn.c). */
+ * read in pieces (txn_coordinator.c). */
 #define KEYS_AT_ONCE 2000
 
 struct keys_at {

@@ -16,7 +16,7 @@
 #ifndef SYNOD_NODE_WORK_JOB_H
 #define SYNOD_NODE_WORK_JOB_H
 
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 #include "job/job_state.h"
 #include "job/spec.h"
 

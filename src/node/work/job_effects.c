@@ -2,7 +2,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/work/job_internal.h"
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 #include "redis/internal/db_snapshot.h"
 
 #include <inttypes.h>

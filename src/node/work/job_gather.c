@@ -2,7 +2,7 @@
  * jobs to group 0, as all files about jobs ask them. */
 #include "base/mem.h"
 #include "node/work/job_internal.h"
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 
 /* ---- questions ---- */
 

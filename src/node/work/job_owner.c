@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/work/job_internal.h"
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "base/mutant.h"
 #include "node/work/job_internal.h"
-#include "node/coord/snapshot.h"
+#include "node/coordinator/snapshot_read.h"
 
 #define RANGES_WANTED 64 /* about so many tasks; one a group at least */
 

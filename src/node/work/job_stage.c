@@ -2,7 +2,7 @@
  * attempt wins. Each piece is asked to be there until it is; the attempt ends when group 0 says
  * that its epoch is over. */
 #include "node/work/task.h"
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 #include "base/mem.h"
 
 struct staging { /* one that is asked for; the attempt may be gone when the answer comes */

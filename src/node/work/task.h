@@ -15,7 +15,7 @@
 #define SYNOD_NODE_WORK_TASK_H
 
 #include "node/work/job.h"
-#include "node/coord/snapshot.h"
+#include "node/coordinator/snapshot_read.h"
 #include "job/engine.h"
 #include "job/output.h"
 

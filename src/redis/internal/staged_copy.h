@@ -1,7 +1,7 @@
 /* COPY, and RENAME to another slot, of what is too large for one entry of a log.
  *
  * It becomes a transaction. While that has both keys locked its coordinator copies the object's
- * rows, a MiB at a time, to an object of the new slot that no key has yet (node/coord/txn_copy.c);
+ * rows, a MiB at a time, to an object of the new slot that no key has yet (node/coordinator/txn_copy.c);
  * what commits is only the meta record. A row says of the copy that it is nobody's (KEYS_AHEAD),
  * and which key it is for: once that is not locked any more, and the row is still there, both are
  * swept.

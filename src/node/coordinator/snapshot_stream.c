@@ -1,10 +1,10 @@
-/* Streams over the states that are kept for snapshots (snapshot.h, replica/snapshot_pin.c). */
-#include "node/coord/snapshot.h"
+/* Streams over the states that are kept for snapshots (snapshot_read.h, replica/snapshot_pin.c). */
+#include "node/coordinator/snapshot_read.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/coord/read_ahead.h"
-#include "node/coord/coord.h"
+#include "node/coordinator/read_ahead.h"
+#include "node/coordinator/coordinator.h"
 #include "redis/command/scan.h"
 
 #include <inttypes.h>

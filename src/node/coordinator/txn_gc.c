@@ -1,7 +1,7 @@
 /* Transactions that all have finished are forgotten at their anchors, many at a time: nobody waits
  * for it, and an entry for each would be a fifth of all that transactions write. What is lost on
  * the way, with a leader or this node, the anchor's leader finds by its age (txn_locks.c). */
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 #include "base/mem.h"
 #include "redis/internal/participant.h"
 

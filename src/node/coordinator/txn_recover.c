@@ -1,12 +1,12 @@
 /* Transactions whose coordinator is gone, or does not go on: the leaders of their groups ask each
  * other, and end them (docs/TXN.md). */
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/internal/participant.h"
 
 #define GONE_AFTER  (300 * MS)   /* what a coordinator left that is not there any more */
-#define SLOW_AFTER  (15000 * MS) /* ... that is: longer than it tries itself (txn.c) */
+#define SLOW_AFTER  (15000 * MS) /* ... that is: longer than it tries itself (txn_coordinator.c) */
 #define DOUBT_AFTER (3000 * MS)  /* what a coordinator that is there does not go on with */
 
 bool txn_coordinator_gone(struct node *n, struct txn_id id)

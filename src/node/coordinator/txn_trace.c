@@ -13,7 +13,7 @@
  *   ASKED ANSWERED PHASE node N: what came of it               EVALUATE, ANSWER, TRY: here */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 
 #include <ctype.h>
 #include <stdio.h>

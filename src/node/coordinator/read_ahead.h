@@ -2,8 +2,8 @@
  * key, the elements of a collection, asks for a range for each; to open the engine for every one of
  * them costs ten times what the rows do. So a walk reads ahead, whole slots, and what is asked
  * within a walk is mostly there already. One thread at a time. */
-#ifndef SYNOD_NODE_COORD_READ_AHEAD_H
-#define SYNOD_NODE_COORD_READ_AHEAD_H
+#ifndef SYNOD_NODE_COORDINATOR_READ_AHEAD_H
+#define SYNOD_NODE_COORDINATOR_READ_AHEAD_H
 
 #include "base/buf.h"
 #include "store/layers.h"

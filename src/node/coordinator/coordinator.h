@@ -1,16 +1,16 @@
 /* coord: what concerns several groups at once, at the node that coordinates it: transactions
- * (txn*.c, session.c for BEGIN), what a dead coordinator left (txn_recover.c), cuts of the whole
- * database (cut.c) and reading them (snapshot.h). The machines are in src/txn; here their effects
+ * (txn*.c, txn_interactive.c for BEGIN), what a dead coordinator left (txn_recover.c), cuts of the whole
+ * database (db_snapshot.c) and reading them (snapshot_read.h). The machines are in src/txn; here their effects
  * become calls.
  *
  * For `work` and `front`. It promises: all or nothing, strictly serializable, and no key stays
  * locked whoever dies (docs/TXN.md). */
-#ifndef SYNOD_NODE_COORD_COORD_H
-#define SYNOD_NODE_COORD_COORD_H
+#ifndef SYNOD_NODE_COORDINATOR_COORDINATOR_H
+#define SYNOD_NODE_COORDINATOR_COORDINATOR_H
 
 #include "node/router/request.h"
 
-/* ---- cut.c ---- */
+/* ---- db_snapshot.c ---- */
 /* A cut of the whole database, at its coordinator. Answers r, whose end is its own, with the
  * snapshot's name. job: that has it made for itself; 0: a user. */
 void cut_begin(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job);
@@ -20,11 +20,11 @@ void cuts_free_all(struct node *n);
  * goes with the next check of leases, or when its time is over. */
 void cut_drop(struct node *n, uint64_t cut);
 
-/* ---- lease.c ---- */
+/* ---- snapshot_lease.c ---- */
 /* Extends or releases this node's pinned states, as the snapshot rows in group 0 require. */
 void snapshot_leases_tick(struct node *n);
 
-/* ---- session.c ---- */
+/* ---- txn_interactive.c ---- */
 /* BEGIN ... COMMIT */
 void session_begin(struct client *c, const struct cmd_args *a, struct reply *out);
 bool session_reads_only(const struct client *c);
@@ -39,11 +39,11 @@ void session_savepoint(struct client *c, const struct cmd_args *a, struct reply 
 void session_free(struct client *c); /* rolls back, if there is something */
 #define SESSION_MS_MAX 3600000       /* of node->begin_ms_max */
 
-/* ---- stream.c ---- */
+/* ---- snapshot_stream.c ---- */
 void opens_look(struct node *n);
 void opens_free(struct node *n);
 
-/* ---- txn.c ---- */
+/* ---- txn_coordinator.c ---- */
 /* Makes a request of a command whose keys are of several groups, or a transaction. */
 void txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a, bool traced);
 /* Runs a command of this node's own as a transaction over the groups of its keys, and of its row
@@ -57,7 +57,7 @@ uint32_t txn_kill_scripts(struct node *n);
 bool txn_is_queued(const struct request *r);
 void txn_free_all(struct node *n);
 
-/* ---- txn_forget.c ---- */
+/* ---- txn_gc.c ---- */
 void txn_forget_free(struct node *n);
 
 /* ---- txn_list.c ---- */

@@ -1,7 +1,7 @@
-#include "node/coord/txn_queue.h"
+#include "node/coordinator/txn_queue.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 
 #define KEYS_MAX        1024u /* per transaction; further keys are not queued for */
 #define DEFERRALS_MAX   3u    /* restarts of one request for undeclared keys */

@@ -2,7 +2,7 @@
  * txn/db_snapshot.h says what comes after what; here that is carried out. An attempt that is void is
  * followed by another with an id of its own. What is made is written down in group 0, and only then
  * is there a snapshot: what replicas keep without that is found by nobody, and goes in its time. */
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "redis/internal/db_snapshot.h"

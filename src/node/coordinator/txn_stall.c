@@ -9,7 +9,7 @@
  * The node cannot repeat a transaction opened by BEGIN, so that one may wait for locked keys. It is
  * aborted only if a group does not answer a probe either. */
 #include "base/mutant.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 
 #include <inttypes.h>
 

@@ -4,7 +4,7 @@
  * A renewal therefore writes one row, whatever the number of groups. The same check releases pins
  * that no message would release: those of a coordinator that died before it wrote the row, those
  * that missed a DROP, and those that a restarted node pinned again while it replayed its log. */
-#include "node/coord/coord.h"
+#include "node/coordinator/coordinator.h"
 #include "redis/internal/db_snapshot.h"
 
 #define POLL_EVERY (1000 * MS)

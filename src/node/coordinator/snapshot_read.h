@@ -1,7 +1,7 @@
 /* Reading a snapshot on a node that has it: a range of its slots, piece by piece, for
  * whoever computes on it (docs/SNAPSHOTS.md). A stream is one reader's. */
-#ifndef SYNOD_NODE_COORD_SNAPSHOT_H
-#define SYNOD_NODE_COORD_SNAPSHOT_H
+#ifndef SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
+#define SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
 
 #include "node/node.h"
 #include "redis/internal/db_snapshot.h"

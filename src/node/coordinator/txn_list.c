@@ -1,6 +1,6 @@
 /* TXN LIST: the transactions over groups that this node knows of: those that it coordinates, and
  * those that have something locked, are prepared or are decided in a group that is led here. */
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 
 #define LIFE ((1ull << 48) - 1) /* of id.who: the incarnation */
 

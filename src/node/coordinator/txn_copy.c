@@ -1,7 +1,7 @@
 /* A large object on its way to another slot (redis/internal/staged_copy.h): some rows are read at one leader and
  * staged at the other, then the next. The transaction's machine knows nothing of it: for that this
  * is one long evaluation. */
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 #include "redis/internal/staged_copy.h"
 
 #define TRIES_MAX  3           /* that have all the time which they need */

@@ -1,11 +1,11 @@
-/* A transaction over several groups at its coordinator: what txn.c (its life, what it asks and
- * answers), txn_plan.c (which keys, in which groups), txn_eval.c (evaluating it) and session.c
+/* A transaction over several groups at its coordinator: what txn_coordinator.c (its life, what it asks and
+ * answers), txn_plan.c (which keys, in which groups), txn_eval.c (evaluating it) and txn_interactive.c
  * (BEGIN: its commands come one by one) share. */
-#ifndef SYNOD_NODE_COORD_TXN_H
-#define SYNOD_NODE_COORD_TXN_H
+#ifndef SYNOD_NODE_COORDINATOR_TXN_COORDINATOR_H
+#define SYNOD_NODE_COORDINATOR_TXN_COORDINATOR_H
 
-#include "node/coord/coord.h"
-#include "node/coord/txn_queue.h"
+#include "node/coordinator/coordinator.h"
+#include "node/coordinator/txn_queue.h"
 #include "redis/internal/participant.h"
 #include "shard/remote_rows.h"
 #include "txn/twopc.h"
@@ -140,12 +140,12 @@ void transaction_equip(struct transaction *t, struct view *v);
 void transaction_run(struct transaction *t, struct view *v);
 void transaction_ran_away(struct transaction *t, struct view *v);
 
-/* txn_away.c: has them done. */
+/* txn_offload.c: has them done. */
 void transaction_give_way(struct transaction *t); /* it is evaluated in a later slice */
 void transaction_go_away(struct transaction *t);
 void transaction_away_free(struct transaction *t); /* the node ends */
 
-/* txn.c */
+/* txn_coordinator.c */
 struct transaction *transaction_new(struct node *n, struct request *r);
 void transaction_end_if_over(struct transaction *t);
 void transaction_event(struct transaction *t, uint8_t event, uint32_t part);
@@ -186,10 +186,10 @@ bool transaction_lock_stalled_first(struct transaction *t);
 /* Locks the other groups once that one is locked. False: nothing is left to lock. */
 bool transaction_lock_others(struct transaction *t);
 
-/* txn_forget.c */
+/* txn_gc.c */
 void txn_forget_later(struct node *n, uint32_t group, struct txn_id id);
 
-/* session.c: whose it is. */
+/* txn_interactive.c: whose it is. */
 const struct client *session_client(const struct session *s);
 /* The transaction has ended by itself; why: an error's text. */
 void session_ended(struct session *s, const char *why);

@@ -1,5 +1,5 @@
 /* BEGIN, COMMIT, ROLLBACK, SAVEPOINT: a transaction whose commands are answered one by one, each
- * seeing what those before it wrote. It is a transaction over groups like any other (txn.c) whose
+ * seeing what those before it wrote. It is a transaction over groups like any other (txn_coordinator.c) whose
  * locks come by and by: each command locks its keys before it is evaluated, here, and all that was
  * written is committed at once by COMMIT.
  *
@@ -7,7 +7,7 @@
  * leaves its connection refusing commands until COMMIT or ROLLBACK, so that what a client sends
  * without looking is not done outside of it. */
 #include "base/mem.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"

@@ -1,4 +1,4 @@
-#include "node/coord/read_ahead.h"
+#include "node/coordinator/read_ahead.h"
 #include "base/mem.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"

@@ -10,7 +10,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/router/last_reply.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"

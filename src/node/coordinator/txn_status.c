@@ -2,7 +2,7 @@
  * transaction over groups. Each group is asked for itself (redis/internal/participant.h, STATE); who does not answer
  * within ASK_TIME is named, for a group without a leader is just where a transaction hangs. */
 #include "base/mem.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
  * its keys are locked; meanwhile the transaction stands still: if it is to be given up, that is
  * done afterwards. So it does while it waits for a slice. */
 #include "base/mem.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 
 struct txn_away {
     struct budget_work job;

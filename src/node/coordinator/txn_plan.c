@@ -1,7 +1,7 @@
 /* Which keys a transaction over several groups has, in which mode it needs them, and in which
  * groups they are. */
 #include "base/mem.h"
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 #include "redis/command/multi.h"
 #include "redis/acl/required.h"
 #include "redis/command/idempotency.h"

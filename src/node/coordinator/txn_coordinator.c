@@ -4,7 +4,7 @@
  *
  * A try that ends because somebody else has its keys, or because a leader changed, is followed by
  * another with a new id and the same age, so that it wins in the end. */
-#include "node/coord/txn.h"
+#include "node/coordinator/txn_coordinator.h"
 #include "redis/command/scan_txn.h"
 #include "base/assert.h"
 #include "base/mem.h"

@@ -13,8 +13,8 @@
  * - Readers own nothing and do not wait for each other.
  *
  * The transactions in one FIFO are those that could commit together as a batch. Event loop only. */
-#ifndef SYNOD_NODE_COORD_TXN_QUEUE_H
-#define SYNOD_NODE_COORD_TXN_QUEUE_H
+#ifndef SYNOD_NODE_COORDINATOR_TXN_QUEUE_H
+#define SYNOD_NODE_COORDINATOR_TXN_QUEUE_H
 
 #include <stdbool.h>
 
