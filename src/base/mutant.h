@@ -161,7 +161,7 @@ enum mutant {
     MUTANT_POP_FOR_DEAD = 184,  /* who has hung up waits on, and takes what comes */
     /* what is sent again (src/node/router) */
     MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
-    /* versions (src/node/fleet) */
+    /* versions (src/node/cluster) */
     MUTANT_LEVEL_HASTY = 186, /* the level rises while a node is away */
     /* publish and subscribe (src/node/front/post.c) */
     MUTANT_NOTICE_UNDONE = 190,    /* what may not have been done is published */

@@ -1,5 +1,5 @@
 /* synod group recover DIR: groups whose majority is gone for good go on with what one data
- * directory has (node/fleet/recover.c). Its node must not be running. */
+ * directory has (node/cluster/unsafe_recovery.c). Its node must not be running. */
 #include "base/mem.h"
 #include "cli/commands.h"
 #include "cli/options.h"

@@ -149,7 +149,7 @@ void node_free(struct node *n);
 uint64_t node_past_disk(struct io *io);
 int node_join_anew(struct io *io); /* 0 or a negative errno */
 
-/* ---- the worst day (recover.c): for the data directory of a node that does not run ---- */
+/* ---- the worst day (unsafe_recovery.c): for the data directory of a node that does not run ---- */
 
 /* What it has of a group. */
 struct node_survivor {

@@ -1,7 +1,7 @@
 /* The cluster map: which nodes there are, which groups, and who holds what. Group 0 keeps it as
  * rows among its own data (shard/key_layout.h, KEYS_SYSTEM), so that it is replicated, snapshotted and
  * moved like any state; every node holds a copy and learns newer rows from its peers
- * (node/fleet/ring.c). Pure.
+ * (node/cluster/map_sync.c). Pure.
  *
  * Each row carries the epoch of its last change; the settings row carries the highest. Whoever has
  * all rows up to epoch E needs only those above it.

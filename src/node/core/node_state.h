@@ -23,7 +23,7 @@ struct health { /* of the log device, and of the links to others (health.c) */
     uint64_t hears;            /* other nodes */
 };
 
-struct availability { /* fleet/availability.c; times are node times in ns */
+struct availability { /* cluster/availability.c; times are node times in ns */
     bool changed; /* a peer's statements or its reachability, since the last scan of the groups */
     uint64_t leader_epoch, scanned_at; /* at that scan */
     uint64_t scan_at;                  /* the next scan, if nothing changes; UINT64_MAX: none */
@@ -31,7 +31,7 @@ struct availability { /* fleet/availability.c; times are node times in ns */
     uint64_t remind_at; /* of the next lines about peers that never answered; UINT64_MAX: none */
 };
 
-struct door { /* of the peer port (door.c) */
+struct door { /* of the peer port (handshake.c) */
     struct list visitors;
     uint32_t count;
     uint64_t proofs, warn_at;

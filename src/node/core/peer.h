@@ -1,4 +1,4 @@
-/* Another node, and what is said to it. Connections are made by fleet/peers.c. */
+/* Another node, and what is said to it. Connections are made by cluster/transport.c. */
 #ifndef SYNOD_NODE_CORE_PEER_H
 #define SYNOD_NODE_CORE_PEER_H
 
@@ -8,7 +8,7 @@
 #include "node/wire/peer_auth.h"
 #include "node/wire/wire.h"
 
-struct peer_watch {                       /* fleet/availability.c */
+struct peer_watch {                       /* cluster/availability.c */
     uint64_t leads[NODE_GROUPS_MAX / 64]; /* a bit for each group that the peer reports to serve */
     bool reachable;                       /* as last logged */
     uint64_t lost_at; /* the time of its last message before it became unreachable; else 0 */

@@ -11,7 +11,7 @@
 #define SYNOD_NODE_FRONT_FRONT_H
 
 #include "node/coordinator/coordinator.h"
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "node/front/post.h"
 #include "node/work/job.h"
 

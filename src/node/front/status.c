@@ -205,7 +205,7 @@ static bool member_is_well(struct group *g, const struct paxos_member *m)
 static const char *cluster_state(struct node *n)
 {
     const char *state = "ok";
-    if (n->identity.past) return "refused"; /* past.c */
+    if (n->identity.past) return "refused"; /* disk_rollback.c */
     if (!n->taking_part) return "joining";
     if (cluster_leaderless(n)) return "failing";
     for (uint32_t i = 0; i < n->group_count; i++) {

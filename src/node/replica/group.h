@@ -66,7 +66,7 @@ struct group_peer {
     uint8_t same;            /* enum agree_same: has it applied the same as this one? */
     uint64_t mark_at, mark;  /* of its trail, as it last said (wire_state) */
     uint64_t send_at;        /* no snapshot before */
-    struct sending *sending; /* a snapshot on its way to it (transfer.c) */
+    struct sending *sending; /* a snapshot on its way to it (snapshot_transfer.c) */
 };
 #define GROUP_PEERS     (PAXOS_MEMBERS_MAX + 2)
 #define GROUP_STRANGERS 4
@@ -95,7 +95,7 @@ struct reshape_wait {
     uint64_t since, asked_at; /* ns: the first and the latest call */
 };
 
-struct group_availability { /* as of the last scan of fleet/availability.c */
+struct group_availability { /* as of the last scan of cluster/availability.c */
     uint16_t leader;        /* the last node that served the group; 0: none yet */
     bool unavailable;       /* the outage was logged */
     uint64_t lost_at;       /* node time in ns since which no node serves the group; 0: one does */
@@ -114,7 +114,7 @@ struct group {
     bool broken;        /* its data failed to apply: takes no part */
     bool bearing;       /* a birth or a death is being written */
     struct shard_write *writing;
-    struct birth *birth; /* what is written, if it is a birth (replica.c) */
+    struct birth *birth; /* what is written, if it is a birth (replica_lifecycle.c) */
     bool dying;          /* takes no part any more; its data goes when nothing uses it */
     struct group *heir;  /* has its slots and its data, by position heir_at of its log (merge.c) */
     uint64_t heir_at;
@@ -127,7 +127,7 @@ struct group {
     uint64_t doubt_at, succeeded_at;
     uint16_t
         led_beyond; /* the node of a sound leader that is ahead, whatever `config` says; 0: none */
-    struct installing *installing; /* a snapshot is coming in (transfer.c) */
+    struct installing *installing; /* a snapshot is coming in (snapshot_transfer.c) */
     uint64_t ask_at;               /* when to ask for one again */
     uint64_t resign_at;            /* ... and to say again that it does not lead */
     bool transferring;             /* some member wants a snapshot, or gets one */

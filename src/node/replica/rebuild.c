@@ -4,7 +4,7 @@
  *
  * Nothing is given up that nobody else has: while no other replica could lead, it stays as it is,
  * serves what it can, and says so. What it holds goes only once a snapshot has been announced
- * (transfer.c), and until then all may be called off. A wish is not kept on disk: what gave rise to
+ * (snapshot_transfer.c), and until then all may be called off. A wish is not kept on disk: what gave rise to
  * it does so again after a restart, and from the snapshot's beginning on the store itself says that
  * one is needed (shard/snapshot.h). */
 #include "node/replica/replica.h"

@@ -130,7 +130,7 @@ uint64_t group_staleness(struct group *g)
  * (seed 15000521). In a group with a witness they keep them whatever the quota: a majority may be
  * one member with data and the witness, whose log is then all that the other can learn from if the
  * first loses its disk; and a witness that lacks what no log has may not go on if the other is away
- * (transfer.c). */
+ * (snapshot_transfer.c). */
 void group_set_floor(struct group *g)
 {
     struct node *n = g->node;

@@ -4,7 +4,7 @@
  * write.
  *
  * MAP is what nodes say to each other (CMD_INTERNAL): a node that joins, a leader that reports its
- * group's members, the driver that moves things (node/fleet/driver.c). The others are the
+ * group's members, the driver that moves things (node/cluster/placement_driver.c). The others are the
  * operator's. */
 #include "base/mutant.h"
 #include "redis/acl/users.h"

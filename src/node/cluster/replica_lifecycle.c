@@ -2,7 +2,7 @@
  * (shard/shard.h), and takes part only once that record is durable: then a restart finds it, and
  * what its log holds counts. It dies by a tombstone, which keeps its id from ever coming back here:
  * an id that lost its log may have promised what it does not remember. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

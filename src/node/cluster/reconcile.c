@@ -2,7 +2,7 @@
  * be, learners taken up, members replaced, a split made, all of it reported to the keeper. It
  * compares what is with what is wanted and takes one step at a time; nothing is remembered, so any
  * leader goes on where the last one stopped. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -207,7 +207,7 @@ static void toward_target(struct group *g)
 }
 
 /* The map has a later configuration, of which this leader knows nothing: the group lost it, and was
- * recovered (recover.c). It makes one that is later still. */
+ * recovered (unsafe_recovery.c). It makes one that is later still. */
 static bool overtake_map(struct group *g)
 {
     const struct ring_group *r = &g->row;

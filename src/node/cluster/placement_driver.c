@@ -3,7 +3,7 @@
  * targets, leaders, splits); each group's leader then brings it about (reconcile.c). It remembers
  * nothing that the map does not say, but for how long a node has been silent: with a new leader of
  * group 0 that is counted anew. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "ring/placement.h"
 

@@ -1,6 +1,6 @@
 /* Who this node is: of a cluster that it founds, that it is to join, or that its data directory
  * names. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/hash.h"
 

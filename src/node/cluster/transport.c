@@ -1,7 +1,7 @@
 /* Connections between nodes. Each node dials every other and says what it has to say there; what it
  * hears comes on the connections the others dialled. The first frame each way is a HELLO; a node
  * whose disk is not the one that was recorded is told so, and stops. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

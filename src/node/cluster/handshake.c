@@ -1,6 +1,6 @@
 /* Who has come to the peer port, and has not said yet which node it is. Nothing is taken from it
  * before it has proved that it has the cluster's secret (wire/peer_auth.h). */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/mem.h"
 
 #define VISITORS_MAX 256 /* then the one who came first goes: a node needs two round trips */

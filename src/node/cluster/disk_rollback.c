@@ -2,7 +2,7 @@
  * disk the last life of every other that it speaks to, before it does; so it knows one that has
  * forgotten it, and refuses it. Who is refused takes part no more. Where its groups go on without
  * it, its data is set aside and an empty node joins in its place. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 

@@ -1,7 +1,7 @@
 /* Becoming a node of a cluster. The newcomer dials any member and says who it is; the member asks
  * the keeper of the map (group 0) for an id, and answers with id, cluster and map. The newcomer is
  * known by its data directory, so asking twice gives the same id. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/mem.h"
 
 #include <stdio.h>

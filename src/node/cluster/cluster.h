@@ -1,13 +1,13 @@
 /* fleet: which nodes there are, and which replicas they hold. Founding and joining; connections
- * (peers.c); the map (ring.c). A dead node's replicas are replaced here: driver.c gives it up and
+ * (transport.c); the map (map_sync.c). A dead node's replicas are replaced here: placement_driver.c gives it up and
  * writes into the map where they shall live, each group's leader makes it so (reconcile.c), by a
- * new replica (replica.c) and a snapshot (transfer.c).
+ * new replica (replica_lifecycle.c) and a snapshot (snapshot_transfer.c).
  *
  * For `front`, which shows it, and the turn. It promises: what was decided is in the map or in a
  * group's log, so whoever leads next goes on; only how long a node has been silent is counted anew.
  */
-#ifndef SYNOD_NODE_FLEET_FLEET_H
-#define SYNOD_NODE_FLEET_FLEET_H
+#ifndef SYNOD_NODE_CLUSTER_CLUSTER_H
+#define SYNOD_NODE_CLUSTER_CLUSTER_H
 
 #include "node/router/request.h"
 
@@ -30,7 +30,7 @@ uint16_t availability_serving_node(const struct group *g);
 uint16_t availability_leader(const struct group *g);
 void availability_tick(struct node *n); /* logs what changed */
 
-/* ---- door.c ---- */
+/* ---- handshake.c ---- */
 #define TEXT_SECRET "the two nodes do not have the same secret: give all the same --secret-file"
 void door_prove(struct node *n, struct io_conn *c, struct proof *p, bool dials); /* it begins */
 void door_came(struct node *n, struct io_conn *c);
@@ -42,7 +42,7 @@ bool door_may_warn(struct node *n);
 void door_left(struct node *n, const struct io_conn *c); /* it is a peer now, or gone */
 void door_free(struct node *n);
 
-/* ---- driver.c ---- */
+/* ---- placement_driver.c ---- */
 void driver_turn(struct node *n);
 void driver_heard(struct node *n, uint16_t node, const struct wire_state *s); /* a leader's row */
 void driver_free(struct node *n);
@@ -50,7 +50,7 @@ void driver_plan(struct node *n, struct buf *out);          /* what would be mov
 uint64_t driver_keys(const struct node *n, uint32_t group); /* as its leader last said */
 uint64_t driver_load(const struct node *n, uint32_t group);
 
-/* ---- found.c ---- */
+/* ---- bootstrap.c ---- */
 void node_take_part(struct node *n);
 void node_identified(struct node *n); /* the node's id is known now */
 /* At the start. False: `error` says why. */
@@ -79,7 +79,7 @@ void merge_reconcile(struct group *g); /* leader: steps toward a merge, either s
 /* A valid DATA entry is about to be applied. False: it is a merge that cannot be followed. */
 bool merge_follow(struct group *g, const struct paxos_entry *e);
 
-/* ---- past.c ---- */
+/* ---- disk_rollback.c ---- */
 bool past_is(const struct node *n, const struct peer *p, const struct wire_hello *h);
 void past_refuse(struct node *n, struct io_conn *c, struct peer *p);
 /* Another node refuses this one. False: for something else. */
@@ -89,7 +89,7 @@ void past_note(struct node *n, const struct peer *p, const struct wire_hello *h,
 bool past_is_noted(const struct node *n); /* all of them are on disk */
 void past_free(struct node *n);
 
-/* ---- peers.c ---- */
+/* ---- transport.c ---- */
 #define TEXT_LEVEL                                                                                 \
     "the cluster has been upgraded beyond this node: start it with the newer synod, and without "  \
     "--hold-level"
@@ -110,7 +110,7 @@ void reconcile_told(void *ctx, struct outcome got); /* that all of them end with
 /* One step toward an entry that stands alone: writes wait until it is applied. */
 void reconcile_alone(struct group *g, void (*run)(void *ctx, struct view *v));
 
-/* ---- replica.c ---- */
+/* ---- replica_lifecycle.c ---- */
 void replica_yield(struct group *g, struct group *heir, uint64_t at); /* its slots are heir's now */
 bool replicas_open(struct node *n, char *error, size_t error_size);   /* at start, before the log */
 void replica_on_create(struct peer *p, struct bytes payload);
@@ -120,7 +120,7 @@ void replica_drop(struct group *g);
 void replica_forget_birth(struct group *g);
 void replica_look(struct group *g);
 
-/* ---- ring.c ---- */
+/* ---- map_sync.c ---- */
 bool ring_load(struct node *n, char *error, size_t error_size); /* at start */
 int ring_save_now(struct node *n); /* blocking; 0 or a negative errno */
 void ring_free(struct node *n);
@@ -136,7 +136,7 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out);
 /* Sends a SYNOD MAP command (words after MAP) to the keeper; done is called once. */
 void ring_ask(struct node *n, const struct bytes *word, uint32_t count, call_done *done, void *ctx);
 
-/* ---- transfer.c ---- */
+/* ---- snapshot_transfer.c ---- */
 void transfer_look(struct group *g);
 void transfer_stop(struct group *g, struct group_peer *gp); /* the one to this member */
 void transfer_end(struct group *g);                         /* all of the group's, both ways */

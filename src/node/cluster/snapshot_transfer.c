@@ -7,7 +7,7 @@
  * same snapshot again, and the answer names the last key that is there. The target's marker, wipe
  * and ingests are the shard's (shard/snapshot.h); its acceptor goes on voting meanwhile. A witness
  * is content with the header. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/mutant.h"

@@ -6,7 +6,7 @@
  *
  * The seal opens again only by the keeper's word to the era that asked: an answer that was under
  * way for long could be older than a merge that somebody else has begun since. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/assert.h"
 
 #define SEALED_MAX (2000 * MS) /* not all members have it on disk after that long: called off */

@@ -6,7 +6,7 @@
  * reach the same nodes agree. A leader that loses its quorum steps down (paxos/read.c) and retracts
  * its statement. Routing does not use this view: it keeps the last known leader as its best guess
  * (group_leader_node). */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 
 #include <stdio.h>
 

@@ -3,7 +3,7 @@
  * kept in the file "ring", for a node must know whom to dial when it starts; a founding node that
  * loses it knows the others by their founding addresses, one that joined asks again (--join). Rows
  * only ever give way to newer ones. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -299,7 +299,7 @@ static bool takes_part(const struct node *n, int i)
  * good: so it waits until all of them take part. A disk that was met, and does not yet, may be
  * refused by a majority that knows an earlier one (found_if_complete); and if it was not, it may
  * need a founding node that the map could let go of meanwhile (seed 13000812). Where the operator
- * has said that the others are gone for good (recover.c) nobody is waited for. */
+ * has said that the others are gone for good (unsafe_recovery.c) nobody is waited for. */
 static bool boot(struct node *n)
 {
     const struct identity *id = &n->identity;

@@ -13,7 +13,7 @@
  * Its disk is full. Its groups would refuse writes while other nodes have room for them.
  *
  * Each must last for a while, and then be over for a while, so that nothing swings. */
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 
 #include <stdlib.h>
 

@@ -8,7 +8,7 @@
  * first configuration entry overtakes the cluster map (reconcile.c), which makes the others drop
  * what they have, should they come back, and new replicas be made. */
 #include "base/mem.h"
-#include "node/fleet/fleet.h"
+#include "node/cluster/cluster.h"
 #include "store/wal_scan.h"
 
 #include <errno.h>
