@@ -1,5 +1,5 @@
 #include "node_asks.h"
-#include "node/work/job_internal.h"
+#include "node/jobs/internal.h"
 #include "node/front/front.h"
 
 void asks_ask(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,

@@ -2,7 +2,7 @@
  * for one. */
 #include "test.h"
 #include "base/prng.h"
-#include "node/work/job.h"
+#include "node/jobs/jobs.h"
 
 static struct job_msg start(struct buf *inputs, bool reduces)
 {

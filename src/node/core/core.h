@@ -181,10 +181,10 @@ struct node {
     struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
     struct list decrees; /* changes of the map that clients wait for (decree.c) */
     struct list undumps; /* payloads of RESTORE that are being read (restore.c) */
-    struct tasks *tasks; /* attempts of jobs' tasks here (job_task.c) */
+    struct tasks *tasks; /* attempts of jobs' tasks here (task.c) */
     uint32_t pins;
     struct snapshot_poll snapshot_poll;
-    struct jobs *jobs; /* that are owned here, and what is asked about jobs (job_internal.h) */
+    struct jobs *jobs; /* that are owned here, and what is asked about jobs (internal.h) */
     struct txn_queue txn_queue;
     uint64_t txn_seq;
     uint64_t txn_clock; /* the greatest age given or heard of: ms since 1970 << 20, and a count */

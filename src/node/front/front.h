@@ -13,7 +13,7 @@
 #include "node/coordinator/coordinator.h"
 #include "node/cluster/cluster.h"
 #include "node/front/post.h"
-#include "node/work/job.h"
+#include "node/jobs/jobs.h"
 
 enum script_resolved {
     SCRIPT_GO,

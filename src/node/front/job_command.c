@@ -1,7 +1,7 @@
 /* JOB ...: what clients ask about jobs, at the node that they are connected to. All that there is
  * to know is in group 0, which is asked; who waits for an end asks again and again. */
 #include "base/mem.h"
-#include "node/work/job_internal.h"
+#include "node/jobs/internal.h"
 #include "node/front/local.h"
 #include "node/front/front.h"
 #include "redis/command/script.h"

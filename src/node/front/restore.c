@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/front/front.h"
-#include "node/work/task.h"
+#include "node/jobs/task.h"
 #include "rdb/read.h"
 #include "redis/types/dump.h"
 

@@ -39,7 +39,7 @@ enum wire_type {
     WIRE_SNAP_BEGIN, /* by a group's leader: a snapshot for your replica follows */
     WIRE_SNAP_CHUNK,
     WIRE_SNAP_ACK, /* what the receiver has of it */
-    WIRE_JOB,      /* of jobs: a job_msg (node/work/job.h) */
+    WIRE_JOB,      /* of jobs: a job_msg (node/jobs/jobs.h) */
     WIRE_PIECE,    /* of a large frame: where it belongs, bytes (node/wire/chunking.h) */
     WIRE_PROOF,    /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
     WIRE_POST,     /* rows: subscriptions and notices (front/post.c). From level 1 on */

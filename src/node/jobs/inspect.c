@@ -1,5 +1,5 @@
 /* What is left of jobs on a node (node.h), for those who check that nothing is. */
-#include "node/work/job.h"
+#include "node/jobs/jobs.h"
 #include "shard/key_layout.h"
 #include "shard/shard.h"
 #include "store/layers.h"

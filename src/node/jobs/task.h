@@ -1,6 +1,6 @@
-/* Attempts of tasks on this node: what job_task.c (their lives, and messages about them),
- * job_step.c (computing, off the reactor), job_fetch.c (a reduce gets its input), job_stage.c (and
- * hands its output over) and job_output.c (maps' outputs, for others) share.
+/* Attempts of tasks on this node: what task.c (their lives, and messages about them),
+ * compute.c (computing, off the reactor), fetch.c (a reduce gets its input), stage.c (and
+ * hands its output over) and output.c (maps' outputs, for others) share.
  *
  *   WAITS --> OPENS --> RUNS --> ENDED          a map
  *   WAITS ------------> RUNS --> STAGES --> ENDED   a reduce; TASKS' maps do not open
@@ -11,10 +11,10 @@
  *
  * Steps run on batch threads, one of an attempt at a time. While one is under way (`working`) what
  * is below "whoever works" belongs to it, and nothing of that is freed. */
-#ifndef SYNOD_NODE_WORK_TASK_H
-#define SYNOD_NODE_WORK_TASK_H
+#ifndef SYNOD_NODE_JOBS_TASK_H
+#define SYNOD_NODE_JOBS_TASK_H
 
-#include "node/work/job.h"
+#include "node/jobs/jobs.h"
 #include "node/coordinator/snapshot_read.h"
 #include "job/engine.h"
 #include "job/output.h"
@@ -131,7 +131,7 @@ static inline bool attempt_reduces(const struct task_attempt *a)
     return a->task >= a->maps;
 }
 
-/* job_task.c */
+/* task.c */
 struct task_attempt *attempt_find(struct node *n, uint64_t job, uint64_t epoch, uint32_t task,
                                   uint32_t number);
 void attempt_fail(struct task_attempt *a, uint8_t status, const char *format, ...)
@@ -141,7 +141,7 @@ void attempt_end(struct task_attempt *a, uint8_t status);
 void attempt_forget(struct task_attempt *a); /* only its name stays */
 void attempt_next(struct task_attempt *a);   /* a step is over, or something came: what is next? */
 
-/* job_step.c. On the reactor: starts a step. */
+/* compute.c. On the reactor: starts a step. */
 void attempt_step(struct task_attempt *a, void (*run)(struct task_attempt *a));
 
 /* On a batch thread. */
@@ -152,17 +152,17 @@ void attempt_close(struct task_attempt *a); /* it is given up: the engine goes *
 /* How many of these bytes are whole pairs: no more than max, but at least one. */
 size_t pairs_whole(struct bytes s, size_t max);
 
-/* job_fetch.c */
+/* fetch.c */
 /* Before a step: gives it what came, and asks for more. */
 void fetch_go_on(struct task_attempt *a);
 void fetch_look(struct task_attempt *a);
 void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg *m);
 void fetch_free(struct task_attempt *a);
 
-/* job_stage.c */
+/* stage.c */
 void stage_next(struct task_attempt *a); /* a->pairs is the piece; empty: that was all */
 
-/* job_output.c */
+/* output.c */
 void output_on_fetch(struct node *n, uint16_t from, const struct job_msg *m);
 void outputs_free(struct node *n);
 

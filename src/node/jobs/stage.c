@@ -1,7 +1,7 @@
 /* A reduce's output goes to group 0, piece by piece: rows that its job's publication takes, if this
  * attempt wins. Each piece is asked to be there until it is; the attempt ends when group 0 says
  * that its epoch is over. */
-#include "node/work/task.h"
+#include "node/jobs/task.h"
 #include "node/coordinator/coordinator.h"
 #include "base/mem.h"
 

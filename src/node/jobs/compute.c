@@ -1,7 +1,7 @@
 /* Computing, off the reactor: a step is a bounded part of an attempt, so that all attempts of a
  * node have their turn, and one that is given up ends soon. In this process it is bounded by bytes,
  * for the simulated world knows no other time. */
-#include "node/work/task.h"
+#include "node/jobs/task.h"
 #include "base/assert.h"
 #include "redis/encoding/object.h"
 

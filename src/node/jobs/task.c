@@ -1,5 +1,5 @@
 /* The lives of attempts on this node, and what the owner of their job says of them (task.h). */
-#include "node/work/task.h"
+#include "node/jobs/task.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "job/fork_server.h"

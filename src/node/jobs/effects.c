@@ -1,7 +1,7 @@
 /* What the machine of a job asks of its owner, carried out. */
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/work/job_internal.h"
+#include "node/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
 #include "redis/internal/db_snapshot.h"
 

@@ -1,7 +1,7 @@
 /* A reduce gets its input: its partition of every map's output, of a few of them at once, piece by
  * piece. Pieces may be lost, and come twice: each is asked for by its offset, and again after a
  * while. */
-#include "node/work/task.h"
+#include "node/jobs/task.h"
 #include "base/assert.h"
 #include "base/mutant.h"
 

@@ -1,6 +1,6 @@
 /* What maps gave, for reduces on other nodes: a FETCH is answered by a piece. What is in a file is
  * read off the reactor. */
-#include "node/work/task.h"
+#include "node/jobs/task.h"
 #include "base/mem.h"
 
 struct sending_output {

@@ -1,7 +1,7 @@
 /* What the winners of a job's reduces staged in group 0, read piece by piece; and questions about
  * jobs to group 0, as all files about jobs ask them. */
 #include "base/mem.h"
-#include "node/work/job_internal.h"
+#include "node/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
 
 /* ---- questions ---- */

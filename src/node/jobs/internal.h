@@ -1,9 +1,9 @@
-/* What the files about jobs share, but for those that run tasks (job.h). */
-#ifndef SYNOD_NODE_WORK_JOB_INTERNAL_H
-#define SYNOD_NODE_WORK_JOB_INTERNAL_H
+/* What the files about jobs share, but for those that run tasks (jobs.h). */
+#ifndef SYNOD_NODE_JOBS_INTERNAL_H
+#define SYNOD_NODE_JOBS_INTERNAL_H
 
 #include "job/task_value.h"
-#include "node/work/job.h"
+#include "node/jobs/jobs.h"
 #include "redis/internal/job.h"
 
 struct job_seen { /* another node, or this one, as jobs are told */
@@ -100,16 +100,16 @@ void owned_log(struct owned *o, const char *format, ...) __attribute__((format(p
 /* Asks which jobs there are, if it is time. */
 void jobs_read(struct node *n);
 
-/* job_effects.c */
+/* effects.c */
 void owned_carry(struct owned *o, const struct job_effect *fx);
 void owned_start(struct owned *o, uint32_t task, uint32_t number, uint32_t node);
 void owned_fence(struct owned *o);
 void jobs_drop_cut(struct node *n, uint64_t cut);
 /* Does the reply (nil) say that there is no such job any more? Somebody forgot it, or all: then
- * nodes drop it at once, and it is over; its snapshot goes as an orphan (job_owner.c). */
+ * nodes drop it at once, and it is over; its snapshot goes as an orphan (owner.c). */
 bool owned_forgotten(struct owned *o, struct outcome got);
 
-/* job_ranges.c: divides the snapshot into the job's map tasks. Asks for the snapshot's row, and
+/* ranges.c: divides the snapshot into the job's map tasks. Asks for the snapshot's row, and
  * calls done with how many there are; or: */
 #define RANGES_GONE    (-1) /* there is no such snapshot (any more) */
 #define RANGES_UNKNOWN (-2)

@@ -1,4 +1,4 @@
-/* Messages about jobs between nodes (job.h): how they look, and their way. Integers are LEB128 but
+/* Messages about jobs between nodes (jobs.h): how they look, and their way. Integers are LEB128 but
  * where said otherwise.
  *
  *   type:1  job:8  epoch  task  number
@@ -6,7 +6,7 @@
  *   REPORT   status:1  records  bytes  input  winner's epoch, number  text (the rest)
  *   FETCH    partition  offset
  *   PIECE    status:1  partition  offset  piece (the rest) */
-#include "node/work/job_internal.h"
+#include "node/jobs/internal.h"
 
 void job_input_put(struct buf *out, const struct job_input *in)
 {

@@ -2,19 +2,19 @@
  * (docs/JOBS.md): what the owner of jobs, the nodes that run their tasks and the commands of
  * clients say to each other.
  *
- *   job_owner.c     the leader of group 0 owns all jobs: which there are, and what they hear
- *   job_effects.c   ... what their machines (job_state.h) ask for
- *   job_ranges.c    ... who reads what of a snapshot
- *   job_gather.c    what the winners of reduces gave, as one
- *   job_task.c      attempts of tasks on this node
- *   job_output.c    what maps gave, kept where they ran, and fetched from there by reduces
- *   job_wire.c      the messages below
+ *   owner.c     the leader of group 0 owns all jobs: which there are, and what they hear
+ *   effects.c   ... what their machines (job_state.h) ask for
+ *   ranges.c    ... who reads what of a snapshot
+ *   results.c    what the winners of reduces gave, as one
+ *   task.c      attempts of tasks on this node
+ *   output.c    what maps gave, kept where they ran, and fetched from there by reduces
+ *   wire.c      the messages below
  *
  * A job's rows are in group 0 (redis/internal/job.h), so whoever leads it can go on with any job. Messages
  * may be lost or come twice: an owner repeats START until it has heard of the attempt, a node
  * repeats its REPORTs until it is told that they are known, a reduce repeats its FETCHes. */
-#ifndef SYNOD_NODE_WORK_JOB_H
-#define SYNOD_NODE_WORK_JOB_H
+#ifndef SYNOD_NODE_JOBS_JOBS_H
+#define SYNOD_NODE_JOBS_JOBS_H
 
 #include "node/coordinator/coordinator.h"
 #include "job/job_state.h"
@@ -97,7 +97,7 @@ bool job_msg_get(struct bytes payload, struct job_msg *m);
 bool job_send(struct node *n, uint16_t to, const struct job_msg *m);
 void job_on_frame(struct peer *p, struct bytes payload); /* WIRE_JOB */
 
-/* ---- job_task.c: attempts on this node ---- */
+/* ---- task.c: attempts on this node ---- */
 
 /* Of node->tasks; made by tasks_init in node_new, before anything else is called. */
 void tasks_init(struct node *n);
@@ -114,7 +114,7 @@ struct tasks_load {
 };
 struct tasks_load tasks_load(const struct node *n);
 
-/* ---- job_owner.c ---- */
+/* ---- owner.c ---- */
 
 void jobs_init(struct node *n);
 void jobs_free(struct node *n);

@@ -2,7 +2,7 @@
  * whoever takes the job over divides it as the owner before it did. */
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/work/job_internal.h"
+#include "node/jobs/internal.h"
 #include "node/coordinator/snapshot_read.h"
 
 #define RANGES_WANTED 64 /* about so many tasks; one a group at least */

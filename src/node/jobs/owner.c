@@ -3,7 +3,7 @@
  * does not know yet writes nothing, and a record says which owner (epoch) wrote it. */
 #include "base/mem.h"
 #include "base/mutant.h"
-#include "node/work/job_internal.h"
+#include "node/jobs/internal.h"
 #include "node/coordinator/coordinator.h"
 
 #include <inttypes.h>
