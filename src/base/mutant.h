@@ -153,7 +153,7 @@ enum mutant {
     MUTANT_STREAM_ACKED = 175, /* what is acknowledged is still its consumer's */
     MUTANT_FIELD_DUE = 176,    /* a field that is to live on goes when it was to */
     MUTANT_FIELD_RISES = 177,  /* a field that was seen gone is there by a slower clock */
-    /* clients that wait for keys (src/node/front/block.c) */
+    /* clients that wait for keys (src/node/frontend/blocked.c) */
     MUTANT_WORD_KEPT = 180,     /* who was told and takes nothing, or not all, tells nobody */
     MUTANT_WORD_YOUNG = 181,    /* with a new leader all begin to wait at the same time */
     MUTANT_WORD_HASTY = 182,    /* nil is said before all groups were heard */
@@ -163,7 +163,7 @@ enum mutant {
     MUTANT_RESENT_LATE = 185, /* ... behind a transaction that its client asked for later */
     /* versions (src/node/cluster) */
     MUTANT_LEVEL_HASTY = 186, /* the level rises while a node is away */
-    /* publish and subscribe (src/node/front/post.c) */
+    /* publish and subscribe (src/node/frontend/pubsub_bus.c) */
     MUTANT_NOTICE_UNDONE = 190,    /* what may not have been done is published */
     MUTANT_SUBSCRIBED_EARLY = 191, /* SUBSCRIBE is answered before other nodes know */
     MUTANT_TOPICS_UNTOLD = 192,    /* a node that comes back is told of changes only */

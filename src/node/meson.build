@@ -23,14 +23,14 @@ node_sources = files(
   'jobs/inspect.c', 'jobs/effects.c', 'jobs/fetch.c', 'jobs/results.c',
   'jobs/output.c', 'jobs/owner.c', 'jobs/ranges.c', 'jobs/stage.c',
   'jobs/compute.c', 'jobs/task.c', 'jobs/wire.c',
-  'front/acl.c', 'front/audit.c', 'front/auth.c', 'front/block.c', 'front/census.c',
-  'front/client.c', 'front/client_admin.c', 'front/cluster.c', 'front/connection.c',
-  'front/decree.c', 'front/dispatch.c', 'front/http.c', 'front/info.c',
-  'front/job_command.c', 'front/leave.c', 'front/local.c', 'front/metrics.c',
-  'front/multi.c', 'front/once.c', 'front/post.c', 'front/pubsub.c', 'front/restore.c',
-  'front/script.c', 'front/send.c', 'front/settings.c', 'front/snapshot.c',
-  'front/status.c', 'front/topics.c', 'front/track.c', 'front/track_command.c',
-  'front/usage.c',
+  'frontend/acl.c', 'frontend/audit.c', 'frontend/auth.c', 'frontend/blocked.c', 'frontend/expiry_stats.c',
+  'frontend/client.c', 'frontend/client_admin.c', 'frontend/cluster_command.c', 'frontend/connection.c',
+  'frontend/cluster_config.c', 'frontend/dispatch.c', 'frontend/http.c', 'frontend/info.c',
+  'frontend/job_command.c', 'frontend/shutdown.c', 'frontend/server_commands.c', 'frontend/metrics.c',
+  'frontend/multi.c', 'frontend/idempotency.c', 'frontend/pubsub_bus.c', 'frontend/pubsub.c', 'frontend/restore.c',
+  'frontend/script.c', 'frontend/execute.c', 'frontend/config.c', 'frontend/snapshot.c',
+  'frontend/status.c', 'frontend/topics.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
+  'frontend/command_stats.c',
   'node.c', 'turn.c')
 node_needs = [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson, crypto]
 node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_needs)

@@ -1,6 +1,6 @@
 /* The life of a node: it recovers, starts its rooms and tells them of each other, and ends. */
 #include "node/turn.h"
-#include "node/front/front.h"
+#include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"

@@ -1,6 +1,6 @@
 /* The turn of a node: propose what was evaluated, write the log, release replies; and ring the
  * alarms that are due. */
-#include "node/front/front.h"
+#include "node/frontend/frontend.h"
 #include "node/turn.h"
 #include "base/mem.h"
 

@@ -1,6 +1,6 @@
 #include "node_asks.h"
 #include "node/jobs/internal.h"
-#include "node/front/front.h"
+#include "node/frontend/frontend.h"
 
 void asks_ask(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
               void *ctx)

@@ -1,7 +1,7 @@
 /* Jobs on a cluster of the real node code: what they answer, whoever is asked and whoever dies, and
  * what is left of them. */
 #define client node_client /* the tests' cluster has one, too */
-#include "node/front/front.h"
+#include "node/frontend/frontend.h"
 #undef client
 
 #include "cluster.h"

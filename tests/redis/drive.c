@@ -28,7 +28,7 @@ static bool write_all(struct bytes s)
     return true;
 }
 
-/* What a node does before a command is evaluated (node/front/script.c). */
+/* What a node does before a command is evaluated (node/frontend/script.c). */
 static void resolve_function(struct world *w, struct bytes *name)
 {
     static struct buf text;

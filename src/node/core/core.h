@@ -101,7 +101,7 @@ struct node {
     struct alarm deadlines; /* of requests: the first of them, */
     uint64_t deadlines_at;  /* when they were last looked at */
     struct list requests;   /* all but */
-    struct list resting;    /* ... those without a deadline (block.c) */
+    struct list resting;    /* ... those without a deadline (blocked.c) */
     uint32_t request_count;
     struct list spare_requests;
     uint32_t spare_count;
@@ -134,11 +134,11 @@ struct node {
     bool advanced; /* something was applied or confirmed since replies were last released */
 
     struct door door;
-    struct post *post;               /* who has subscribed to what (post.c), */
+    struct post *post;               /* who has subscribed to what (pubsub_bus.c), */
     const struct audience *audience; /* ... as commands see it */
     struct buf notices;              /* of commands that are done, in this turn */
-    uint64_t round;                  /* of what other nodes are told of both (post.c) */
-    struct {                         /* for clients that cache (front/track.c) */
+    uint64_t round;                  /* of what other nodes are told of both (pubsub_bus.c) */
+    struct {                         /* for clients that cache (frontend/tracking.c) */
         bool wanted;                 /* there are some, at any node */
         struct buf keys; /* written here in this turn: who wrote:8, key (blob); or STALE_ALL:8 */
         uint64_t told;   /* their nodes have all up to this round */
@@ -159,7 +159,7 @@ struct node {
     bool holds_all;       /* ... reads too */
     uint32_t held_back;   /* clients that do */
     uint64_t idle_ns;     /* clients that say nothing for so long are closed; 0: none */
-    char **kept;          /* settings without effect (settings.c); NULL: as they were */
+    char **kept;          /* settings without effect (config.c); NULL: as they were */
     int64_t begin_ms_max; /* BEGIN: the longest TIMEOUT that a client may ask for */
     struct {
         uint64_t seen, taken, at; /* resident bytes and mem_taken at the last look; the next one */
@@ -179,7 +179,7 @@ struct node {
     struct list cuts;    /* that are being made here (db_snapshot.c) */
     struct list opens;   /* of snapshots: streams that wait until they may be read (snapshot_pin.c) */
     struct list scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
-    struct list decrees; /* changes of the map that clients wait for (decree.c) */
+    struct list decrees; /* changes of the map that clients wait for (cluster_config.c) */
     struct list undumps; /* payloads of RESTORE that are being read (restore.c) */
     struct tasks *tasks; /* attempts of jobs' tasks here (task.c) */
     uint32_t pins;

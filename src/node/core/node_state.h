@@ -60,7 +60,7 @@ struct access { /* who may be a client (auth.c), and who looks on (audit.c) */
     struct list monitors;
 };
 
-struct leave { /* of a node that stops (leave.c) */
+struct leave { /* of a node that stops (shutdown.c) */
     uint64_t since, look_at, busy_at;
     uint64_t asked; /* commands of peers, at the last look */
 };
@@ -137,7 +137,7 @@ struct command_usage {
     uint64_t failed;
 };
 
-struct usage {                     /* since the start, or CONFIG RESETSTAT (usage.c) */
+struct usage {                     /* since the start, or CONFIG RESETSTAT (command_stats.c) */
     struct command_usage *command; /* in the order of the command table; NULL: none */
     struct error_usage {
         char name[32];

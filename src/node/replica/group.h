@@ -194,7 +194,7 @@ struct group {
         uint16_t replica, node;
     } stranger[GROUP_STRANGERS];  /* replicas that spoke and are not in config: where they live */
     struct watch watch;           /* leader: what WATCH asks */
-    struct waits waits;           /* leader: who waits for keys to be written (block.c) */
+    struct waits waits;           /* leader: who waits for keys to be written (blocked.c) */
     struct locks locks;           /* leader: what transactions over groups have (txn_locks.c) */
     struct lock_queue lock_queue; /* leader: requests that wait for locks (lock_order.c) */
     struct reshape_wait reshape;

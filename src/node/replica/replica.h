@@ -178,7 +178,7 @@ enum ran {
     RAN_LARGE,   /* the reply takes node->reply_wanted bytes, more than there is room for */
     RAN_LATER,   /* a split is under way; or the store cannot be read, and another will lead */
     RAN_LONG,    /* it takes long: offload.c has it done */
-    RAN_WAITS,   /* nothing is there for it yet (block.c) */
+    RAN_WAITS,   /* nothing is there for it yet (blocked.c) */
 };
 /* What a command came to on another thread, while its keys were locked. */
 struct made {

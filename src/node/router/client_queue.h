@@ -27,7 +27,7 @@ enum client_reply_mode {
     CLIENT_REPLY_SKIP
 };
 
-/* When its node goes away (leave.c). ALONE: it wants no address. */
+/* When its node goes away (shutdown.c). ALONE: it wants no address. */
 enum client_moves { CLIENT_STAYS, CLIENT_MOVES, CLIENT_MOVES_ALONE, CLIENT_TOLD };
 
 /* What a READONLY client may have seen of a group, or written there (client.c). */
@@ -70,7 +70,7 @@ struct client {
     struct list monitor; /* in node->access.monitors, or alone */
     bool held_back;      /* its next command waits for a later look: CLIENT PAUSE, limits */
     bool fenced;         /* ... or for all its answers to leave */
-    bool idles;          /* it waited for a key, and will most likely again (block.c) */
+    bool idles;          /* it waited for a key, and will most likely again (blocked.c) */
     uint32_t lag_max_ms; /* READONLY: how stale a read may be */
     struct seen *seen;   /* [group]; NULL: it never said READONLY */
     uint32_t seen_groups;
@@ -79,8 +79,8 @@ struct client {
     bool script_asked, script_failed; /* ... and the answer to that has come; it was none */
     bool stalled_for_functions;
     struct undumping *undumping; /* RESTORE: its payload is being read (restore.c) */
-    struct listener *listener;   /* its subscriptions (post.h); NULL: none */
-    struct tracker *tracker;     /* CLIENT TRACKING (track.c); NULL: off */
+    struct listener *listener;   /* its subscriptions (pubsub_bus.h); NULL: none */
+    struct tracker *tracker;     /* CLIENT TRACKING (tracking.c); NULL: off */
     uint64_t pushes_after;
     struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
     struct session *session; /* BEGIN (txn_interactive.c); NULL: none */

@@ -1,5 +1,5 @@
 /* At a leader: a SYNOD AWAIT that finds nothing waits in the key table until one of its keys is
- * written (redis/command/blocking.h, front/block.c). */
+ * written (redis/command/blocking.h, frontend/blocked.c). */
 #include "node/router/request.h"
 #include "base/hash.h"
 #include "redis/command/blocking.h"

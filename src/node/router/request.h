@@ -93,10 +93,10 @@ struct request {
     uint64_t age;        /* ... as a transaction's, if it needs locks for that; 0: none yet */
     struct ahead *ahead; /* what is written of it before it runs; NULL: nothing (staged_write.c) */
 
-    struct blocked *blocked; /* its client waits, or waited, for a key (block.c); else NULL */
+    struct blocked *blocked; /* its client waits, or waited, for a key (blocked.c); else NULL */
     struct waiter *waiter;   /* at the leader: in group->waits, and nowhere else */
     uint64_t waits_since;    /* of a SYNOD AWAIT: when its client began to; 0: it does not wait */
-    bool decrees;            /* decree.c */
+    bool decrees;            /* cluster_config.c */
     bool sleeping;           /* DEBUG SLEEP: done at the deadline */
     uint32_t wait_replicas;  /* WAIT: one more than must have wait_position on disk; 0: no WAIT */
     uint64_t wait_position;

@@ -42,7 +42,7 @@ enum wire_type {
     WIRE_JOB,      /* of jobs: a job_msg (node/jobs/jobs.h) */
     WIRE_PIECE,    /* of a large frame: where it belongs, bytes (node/wire/chunking.h) */
     WIRE_PROOF,    /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
-    WIRE_POST,     /* rows: subscriptions and notices (front/post.c). From level 1 on */
+    WIRE_POST,     /* rows: subscriptions and notices (frontend/pubsub_bus.c). From level 1 on */
 };
 
 #define WIRE_PIECE_HEAD                                                                            \

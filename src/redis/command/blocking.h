@@ -1,6 +1,6 @@
 /* Commands that wait where there is nothing for them yet: BLPOP, BLMOVE, BZPOPMIN, XREAD BLOCK and
  * their like. Evaluated, they answer nil then, as in MULTI. To wait is the work of the node that
- * the client is connected to (node/front/block.c), which asks the leaders of its keys:
+ * the client is connected to (node/frontend/blocked.c), which asks the leaders of its keys:
  *
  *   SYNOD AWAIT waited (key kind what)...
  *       waited: ns:8, for how long the client has waited already: who waits longest is told first;

@@ -25,7 +25,7 @@ enum cmd_flag {
     CMD_DENYOOM = 1 << 4, /* refused when the disk is nearly full (deletes are not) */
     CMD_LOADING = 1 << 5, /* answered also while starting */
     CMD_NOSCRIPT = 1 << 6,
-    CMD_LOCAL = 1 << 7,      /* answered by the node that got it (node/front/local.c): fn is NULL */
+    CMD_LOCAL = 1 << 7,      /* answered by the node that got it (node/frontend/server_commands.c): fn is NULL */
     CMD_NUMKEYS = 1 << 8,    /* the number of keys stands at argument `first`, the keys follow, each
                                 `step` behind the other; one more, if `last` is not 0, stands there */
     CMD_INTERNAL = 1 << 9,   /* sent by nodes to each other only; hidden from COMMAND */

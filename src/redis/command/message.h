@@ -1,6 +1,6 @@
 /* Notices: what a command publishes. They gather in its view beside its effects, and like these
  * they count only if the command is done: whoever gets its reply then hands them to the subscribers
- * (node/front/post.c). They are in no log.
+ * (node/frontend/pubsub_bus.c). They are in no log.
  *
  *   kind:1 · channel blob · message blob, one after another */
 #ifndef SYNOD_REDIS_COMMAND_MESSAGE_H
@@ -12,7 +12,7 @@
 enum topic_kind { TOPIC_CHANNEL, TOPIC_SHARD, TOPIC_PATTERN, TOPIC_KINDS };
 
 /* A notice of this kind is for no subscriber: a script has read the key that is its channel
- * (node/front/track.c). None is added to NOTICE_READS_MAX bytes. */
+ * (node/frontend/tracking.c). None is added to NOTICE_READS_MAX bytes. */
 #define NOTICE_READ      TOPIC_KINDS
 #define NOTICE_READS_MAX (1u << 20)
 #define NOTICES_MAX      (16u << 20) /* bytes, of one command or transaction */

@@ -3,7 +3,7 @@
  * A script is a command like any other: a function over a view. What runs it is behind struct
  * script_runner (src/script), which whoever evaluates gives to the view. What travels between nodes
  * carries the code itself, so that no leader needs to know it: EVALSHA becomes EVAL, and FCALL's
- * function "name" becomes "name\n" and its library's code (node/front/script.c).
+ * function "name" becomes "name\n" and its library's code (node/frontend/script.c).
  *
  * What SCRIPT LOAD and FUNCTION LOAD keep are rows in group 0 (shard/key_layout.h, 0x03):
  *   'v'          version:8 (+1 with each change of a library), scripts:8, libraries:8 (bytes)

@@ -1,5 +1,5 @@
 /* Rows of the commands that the node answers itself: connection, server, cluster. No view, so no
- * function here: node/front/local.c has them. */
+ * function here: node/frontend/server_commands.c has them. */
 #include "redis/internal/db_snapshot.h"
 #include "redis/command/tables.h"
 

@@ -24,7 +24,7 @@ void group_put(struct change *c, const struct ring_group *g);
 bool change_begin(struct change *c, struct view *v, struct reply *out);
 void change_end(struct change *c);
 /* Ends one that all nodes are to have before a client hears of it: answers an array of its epoch
- * and, which the caller adds, the reply for the client (node/front/decree.c). */
+ * and, which the caller adds, the reply for the client (node/frontend/cluster_config.c). */
 void change_decree(struct change *c);
 /* The node or group, or an error (answered), or a miss: false. */
 bool node_of(struct change *c, int64_t id, struct ring_node *n);

@@ -19,7 +19,7 @@ void dump_put_footer(struct buf *out);
 
 /* ---- RESTORE ---- */
 
-/* Its payload is read at the node that the client is connected to (node/front/restore.c); what
+/* Its payload is read at the node that the client is connected to (node/frontend/restore.c); what
  * travels in its place is one byte, and if that is RESTORE_COMMANDS the commands that make the
  * value, as rdb_payload_commands (rdb/read.h) has them. */
 enum restore_payload { RESTORE_COMMANDS, RESTORE_E_SUM, RESTORE_E_FORMAT, RESTORE_E_PROCESS };

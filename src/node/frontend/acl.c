@@ -1,0 +1,297 @@
+/* ACL. Passwords are hashed here, so none leaves its client's node. */
+#include "node/frontend/server_commands.h"
+#include "base/mem.h"
+
+#include <openssl/rand.h>
+
+#define SAME_WITHIN_MS 60000
+
+static int shown(struct bytes word)
+{
+    return (int)(word.size < 128 ? word.size : 128);
+}
+
+/* ---- changes ---- */
+
+static bool is_password(struct bytes rule)
+{
+    return bytes_begins(rule, ">") || bytes_begins(rule, "<");
+}
+
+static void put_rule(struct bytes rule, struct buf *out)
+{
+    buf_u8(out, ' ');
+    if (!is_password(rule)) return buf_append_bytes(out, rule);
+    buf_u8(out, rule.data[0] == '>' ? '#' : '!');
+    auth_hash(bytes_of(rule.data + 1, rule.size - 1), out);
+}
+
+static void change(struct local *l, const char *how, const struct bytes *word, uint32_t count)
+{
+    const struct access *a = &l->n->access;
+    struct bytes *v = mem_alloc((3 + count) * sizeof *v);
+    v[0] = BYTES("users"), v[1] = a->epoch ? BYTES("") : buf_bytes(&a->row), v[2] = bytes_str(how);
+    memcpy(v + 3, word, count * sizeof *v);
+    decree(l, v, 3 + count);
+    mem_free(v);
+}
+
+/* An argument is one rule, or one selector: a pattern with a space must not become two rules. */
+static bool is_one(struct bytes rule)
+{
+    for (size_t i = 0; i < rule.size && !is_password(rule); i++)
+        if (rule.data[i] <= ' ' && (rule.data[0] != '(' || rule.data[i - 1] == ')')) return false;
+    return true;
+}
+
+static void setuser(struct local *l)
+{
+    struct buf rules = {0};
+    uint32_t i = 3;
+    if (is_password(l->a->v[2]))
+        return reply_error(l->out, "ERR the user's name comes first, then its password");
+    while (i < l->a->count && rules.size <= USER_TEXT_MAX && is_one(l->a->v[i]))
+        put_rule(l->a->v[i++], &rules);
+    if (i < l->a->count && rules.size <= USER_TEXT_MAX)
+        reply_errorf(
+            l->out,
+            "ERR Error in ACL SETUSER modifier number %u: Syntax error: a rule has no spaces",
+            i - 2);
+    else
+        change(l, "set", (struct bytes[]){l->a->v[2], buf_bytes(&rules)}, 2);
+    buf_deinit(&rules);
+}
+
+void acl_require(struct local *l, struct bytes password)
+{
+    struct buf rules = buf_copy(password.size ? BYTES("resetpass #") : BYTES("nopass"));
+    if (password.size) auth_hash(password, &rules);
+    change(l, "set", (struct bytes[]){BYTES("default"), buf_bytes(&rules)}, 2);
+    buf_deinit(&rules);
+}
+
+static void deluser(struct local *l)
+{
+    if (l->a->count - 2 > USERS_MAX) return reply_error(l->out, "ERR there are not so many users");
+    change(l, "del", l->a->v + 2, l->a->count - 2);
+}
+
+/* ---- the file ---- */
+
+int acl_read_file(struct node *n, struct buf *text)
+{
+    struct buf file = {0};
+    int result = n->config.users_file(n->config.ctx, false, &file);
+    const uint8_t *at = file.data;
+    for (struct bytes rest = buf_bytes(&file), word; user_next_word(&rest, &word); at = rest.data) {
+        buf_append(text, at, (size_t)(word.data - at));
+        put_rule(word, text);
+    }
+    buf_deinit(&file);
+    return result;
+}
+
+static void put_line(const struct user *u, struct buf *out)
+{
+    buf_printf(out, "user %s", u->name);
+    user_describe(u, out);
+}
+
+static int write_file(struct node *n, struct buf *text)
+{
+    const struct users *all = n->access.users;
+    for (uint32_t i = 0; i < all->count; i++) put_line(all->user[i], text), buf_u8(text, '\n');
+    return n->config.users_file(n->config.ctx, true, text);
+}
+
+/* what: it saves. */
+static void load_or_save(struct local *l)
+{
+    struct buf text = {0};
+    if (!l->n->config.users_file)
+        return reply_error(
+            l->out, "ERR this node has no --aclfile; users are kept by the cluster without one");
+    int result = (l->row->what ? write_file : acl_read_file)(l->n, &text);
+    if (result)
+        reply_errorf(l->out, "ERR --aclfile: %s", strerror(-result));
+    else if (l->row->what)
+        reply_ok(l->out);
+    else
+        change(l, "load", (struct bytes[]){buf_bytes(&text)}, 1);
+    buf_deinit(&text);
+}
+
+/* ---- questions ---- */
+
+/* what: with their rules. */
+static void list(struct local *l)
+{
+    const struct users *all = l->n->access.users;
+    reply_array(l->out, all->count);
+    for (uint32_t i = 0; i < all->count; i++) {
+        struct buf line = {0};
+        if (l->row->what) put_line(all->user[i], &line);
+        reply_bulk(l->out, line.size ? buf_bytes(&line) : bytes_str(all->user[i]->name));
+        buf_deinit(&line);
+    }
+}
+
+static void getuser(struct local *l)
+{
+    const struct user *u = users_find(l->n->access.users, l->a->v[2]);
+    u ? user_reply(u, l->out) : reply_nil(l->out);
+}
+
+static void whoami(struct local *l)
+{
+    reply_bulk_str(l->out, l->c->user->name);
+}
+
+static void cat(struct local *l)
+{
+    struct bytes name = l->a->v[l->a->count - 1];
+    struct bytes v[] = {BYTES("command"), BYTES("list"), BYTES("filterby"), BYTES("aclcat"), name};
+    if (l->a->count > 3) return reply_error(l->out, ERR_SYNTAX);
+    if (l->a->count == 3 && needs_category(name) < 0)
+        return reply_errorf(l->out, "ERR Unknown category '%.*s'", shown(name), name.data);
+    if (l->a->count == 3) return command_command(&(struct cmd_args){v, 5}, l->out);
+    reply_array(l->out, NEEDS_CATEGORIES);
+    for (unsigned i = 0; i < NEEDS_CATEGORIES; i++)
+        reply_bulk_str(l->out, needs_category_name(i) + 1);
+}
+
+static void genpass(struct local *l)
+{
+    uint8_t digits[1024];
+    int64_t bits = 256;
+    if (l->a->count > 3 || (l->a->count == 3 && !bytes_to_i64(l->a->v[2], &bits)) || bits < 1 ||
+        bits > 4096)
+        return reply_error(l->out, "ERR ACL GENPASS takes a number of bits, from 1 to 4096");
+    if (RAND_bytes(digits, sizeof digits) != 1)
+        return reply_error(l->out, "ERR the system gives no random numbers");
+    for (size_t i = 0; i < sizeof digits; i++)
+        digits[i] = (uint8_t) "0123456789abcdef"[digits[i] % 16];
+    reply_bulk(l->out, bytes_of(digits, (size_t)(bits + 3) / 4));
+}
+
+static void dryrun(struct local *l)
+{
+    struct cmd_args a = {l->a->v + 3, l->a->count - 3}, rest;
+    const struct user *u = users_find(l->n->access.users, l->a->v[2]);
+    const struct command *c = command_find(&a, NULL), *inner = gate_inner(c, &a, &rest);
+    struct buf text = {0};
+    if (!u)
+        return reply_errorf(l->out, "ERR User '%.*s' not found", shown(l->a->v[2]),
+                            l->a->v[2].data);
+    if (!inner)
+        return reply_errorf(l->out, "ERR Command '%.*s' not found", shown(rest.v[0]),
+                            rest.v[0].data);
+    if (!command_check_arity(inner, &rest, l->out)) return;
+    struct denial d = user_judge(u, c, &a, l->c->db);
+    if (!d.kind) d = user_judge(u, inner, &rest, l->c->db);
+    if (!d.kind) return reply_ok(l->out);
+    denial_explain(u, &d, &text);
+    reply_bulk(l->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+/* ---- ACL LOG ---- */
+
+struct refusal {
+    struct refusal *older;
+    struct what {
+        const char *reason, *context;
+        char object[136], user[136];
+    } what;
+    struct buf client;
+    int64_t id, count, first_ms, last_ms;
+};
+
+static void forget_from(struct refusal **at)
+{
+    for (struct refusal *r; (r = *at); mem_free(r)) *at = r->older, buf_deinit(&r->client);
+}
+
+void acl_forget(struct node *n)
+{
+    forget_from(&n->access.refusals);
+}
+
+/* Takes the one out that says the same; else it is a new one, and the oldest may go. */
+static struct refusal *refusal_like(struct node *n, const struct what *what)
+{
+    struct refusal **at = &n->access.refusals, *r;
+    for (uint64_t i = 1; i < n->access.refusals_max && (r = *at); i++, at = &r->older)
+        if (memcmp(&r->what, what, sizeof *what) == 0 && n->wall_ms - r->last_ms < SAME_WITHIN_MS)
+            return *at = r->older, r;
+    forget_from(at);
+    r = mem_alloc(sizeof *r);
+    *r = (struct refusal){
+        .what = *what, .id = (int64_t)n->access.refusal_id++, .first_ms = n->wall_ms};
+    return r;
+}
+
+void acl_note(struct node *n, struct client *c, struct bytes user, const struct denial *d,
+              const char *context)
+{
+    static const char *const reasons[] = {"", "command", "database", "key", "channel", "auth"};
+    struct what what = {reasons[d->kind], context};
+    if (d->kind < DENIED_KEY)
+        command_full_name(d->command, what.object);
+    else
+        copy_word(what.object, sizeof what.object, bytes_of(d->name.data, (size_t)shown(d->name)));
+    copy_word(what.user, sizeof what.user, user);
+    struct refusal *r = refusal_like(n, &what);
+    r->older = n->access.refusals, n->access.refusals = r;
+    r->count++, r->last_ms = n->wall_ms;
+    buf_clear(&r->client);
+    if (c) client_line(c, &r->client), r->client.size--;
+    if (!n->access.refusals_max) acl_forget(n);
+    n->stats.denied[d->kind]++;
+    audit(n, c, "denied", (struct bytes[]){user, bytes_str(what.reason), bytes_str(what.object)},
+          3);
+}
+
+static void reply_refusal(const struct refusal *r, int64_t now_ms, struct reply *out)
+{
+    reply_map(out, 10);
+    reply_bulk_str(out, "count"), reply_i64(out, r->count);
+    reply_bulk_str(out, "reason"), reply_bulk_str(out, r->what.reason);
+    reply_bulk_str(out, "context"), reply_bulk_str(out, r->what.context);
+    reply_bulk_str(out, "object"), reply_bulk_str(out, r->what.object);
+    reply_bulk_str(out, "username"), reply_bulk_str(out, r->what.user);
+    reply_bulk_str(out, "age-seconds"), reply_double(out, (double)(now_ms - r->last_ms) / 1000);
+    reply_bulk_str(out, "client-info"), reply_bulk(out, buf_bytes(&r->client));
+    reply_bulk_str(out, "entry-id"), reply_i64(out, r->id);
+    reply_bulk_str(out, "timestamp-created"), reply_i64(out, r->first_ms);
+    reply_bulk_str(out, "timestamp-last-updated"), reply_i64(out, r->last_ms);
+}
+
+static void refusals(struct local *l)
+{
+    int64_t most = 10, count = 0;
+    if (l->a->count > 3) return reply_error(l->out, ERR_SYNTAX);
+    if (arg_is(l, 2, "reset")) return acl_forget(l->n), reply_ok(l->out);
+    if (l->a->count == 3 && !bytes_to_i64(l->a->v[2], &most))
+        return reply_error(l->out, ERR_NOT_INTEGER);
+    for (struct refusal *r = l->n->access.refusals; r && count < most; r = r->older) count++;
+    reply_array(l->out, (size_t)count);
+    for (struct refusal *r = l->n->access.refusals; count--; r = r->older)
+        reply_refusal(r, l->n->wall_ms, l->out);
+}
+
+const struct local_row acl_locals[] = {
+    {"acl|cat", cat},
+    {"acl|deluser", deluser},
+    {"acl|dryrun", dryrun},
+    {"acl|genpass", genpass},
+    {"acl|getuser", getuser},
+    {"acl|list", list, true},
+    {"acl|load", load_or_save},
+    {"acl|log", refusals},
+    {"acl|save", load_or_save, true},
+    {"acl|setuser", setuser},
+    {"acl|users", list},
+    {"acl|whoami", whoami},
+    {0},
+};

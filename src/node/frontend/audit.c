@@ -1,0 +1,137 @@
+/* Who looks on: the audit's lines of JSON (docs/SECURITY.md), and MONITOR. Both see what this
+ * node's clients ask, when it has passed the gate, and never a password. */
+#include "node/frontend/server_commands.h"
+
+#define WORD_MAX  1024u /* bytes that are shown of an argument */
+#define WORDS_MAX 1024u /* that MONITOR shows */
+
+/* `escape` stands before the two hex digits of a byte that is not printed. */
+static void put_quoted(struct buf *out, struct bytes s, const char *escape)
+{
+    buf_u8(out, '"');
+    for (size_t i = 0; i < s.size && i < WORD_MAX; i++) {
+        uint8_t b = s.data[i];
+        if (b == '"' || b == '\\') buf_u8(out, '\\');
+        if (b < ' ' || b > '~') {
+            buf_append_bytes(out, bytes_str(escape));
+            buf_append(out, &"0123456789abcdef"[b / 16], 1);
+            b = (uint8_t) "0123456789abcdef"[b % 16];
+        }
+        buf_u8(out, b);
+    }
+    buf_append_bytes(out, s.size > WORD_MAX ? BYTES("...\"") : BYTES("\""));
+}
+
+static void put_word(void *ctx, struct bytes word)
+{
+    struct buf *line = ctx;
+    if (line->data[line->size - 1] != '[') buf_u8(line, ',');
+    put_quoted(line, word, "\\u00");
+}
+
+/* u NULL: nobody known. With u and without c it is about a script. */
+static struct buf line_begin(struct node *n, const struct client *c, const struct user *u,
+                             uint8_t db, const char *event)
+{
+    struct buf line = {0};
+    buf_printf(&line, "{\"ms\":%lld,\"event\":\"%s\"", (long long)n->wall_ms, event);
+    if (n->access.audit_rate.dropped)
+        buf_printf(&line, ",\"left_out\":%llu", (unsigned long long)n->access.audit_rate.dropped);
+    n->access.audit_rate.dropped = 0;
+    if (c)
+        buf_printf(&line, ",\"client\":%llu,\"from\":\"%s\"", (unsigned long long)c->id,
+                   c->conn->peer);
+    else if (u)
+        buf_append_bytes(&line, BYTES(",\"from\":\"script\""));
+    if (c || u) {
+        buf_printf(&line, ",\"db\":%u,\"user\":", db);
+        put_quoted(&line, bytes_str(u ? u->name : ""), "\\u00");
+    }
+    buf_append_bytes(&line, BYTES(",\"what\":["));
+    return line;
+}
+
+static void line_end(const struct node *n, struct buf *take_line)
+{
+    buf_append_bytes(take_line, BYTES("]}\n"));
+    n->config.audit(n->config.ctx, buf_bytes(take_line));
+    buf_deinit(take_line);
+}
+
+/* Strangers must not fill the disk: ten lines a second, beyond a thousand. */
+static bool is_too_many(struct node *n)
+{
+    return !rate_limit_admit(&n->access.audit_rate, n->now, 100 * MS, 1000);
+}
+
+void audit(struct node *n, const struct client *c, const char *event, const struct bytes *word,
+           uint32_t count)
+{
+    if (!n->config.audit || ((!c || c->stranger) && is_too_many(n))) return;
+    struct buf line =
+        line_begin(n, c, c && !c->stranger ? c->user : NULL, c ? multi_database(c) : 0, event);
+    for (uint32_t i = 0; i < count; i++) put_word(&line, word[i]);
+    line_end(n, &line);
+}
+
+/* Returns true for commands that are recorded for every user, with all their arguments. */
+static bool is_administrative(const struct command *cmd)
+{
+    static const char *const job_commands[] = {"submit", "run",    "result",
+                                               "log",    "cancel", "forget"};
+    bool is_job = cmd->parent && strcmp(cmd->parent, "job") == 0;
+    for (size_t i = 0; is_job && i < sizeof job_commands / sizeof *job_commands; i++)
+        if (strcmp(cmd->name, job_commands[i]) == 0) return true;
+    return cmd->flags & CMD_ADMIN || (cmd->flags & CMD_WRITE && cmd->flags & CMD_LIBRARY) ||
+           cmd->kind == CMD_IS_SCRIPT_FLUSH || needs_of_all(cmd);
+}
+
+/* What concerns the server or all keys, in full; of commands on keys, by rule, never the values. */
+static void record(struct node *n, const struct client *c, const struct user *u, uint8_t db,
+                   const struct command *cmd, const struct cmd_args *a)
+{
+    bool writes = cmd->flags & CMD_WRITE;
+    bool whole = is_administrative(cmd);
+    unsigned does = cmd->flags & CMD_SCRIPT ? NEED_BOTH : writes ? NEED_WRITE : NEED_READ;
+    if (!whole && !(u->audit & does && (cmd->first || cmd->flags & CMD_WALK))) return;
+    struct buf line = line_begin(n, c, u, db, whole ? "admin" : writes ? "write" : "read");
+    whole |= cmd->flags & CMD_ROAMS; /* its patterns name keys */
+    for (uint32_t i = 0; i < (whole ? a->count : cmd->parent ? 2 : 1); i++)
+        put_word(&line, needs_shown(cmd, a, i));
+    if (!whole) (void)command_keys(cmd, a, put_word, &line);
+    line_end(n, &line);
+}
+
+void audit_called(void *node, const struct user *u, const struct command *cmd,
+                  const struct cmd_args *a, uint8_t db)
+{
+    struct node *n = node;
+    if (n->config.audit) record(n, NULL, u, db, cmd, a);
+}
+
+void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct node *n = c->node;
+    struct list *all = &n->access.monitors;
+    struct buf line = {0};
+    if (n->config.audit) record(n, c, c->user, multi_database(c), cmd, a);
+    if (list_empty(all) || cmd->flags & CMD_ADMIN) return;
+    buf_printf(&line, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000,
+               (int)(n->wall_ms % 1000), c->db, c->conn->peer);
+    for (uint32_t i = 0; i < a->count && i < WORDS_MAX; i++)
+        buf_u8(&line, ' '), put_quoted(&line, needs_shown(cmd, a, i), "\\x");
+    buf_append_bytes(&line, BYTES("\r\n"));
+    for (struct list *l = all->next; l != all; l = l->next)
+        if (l != &c->monitor) client_give(LIST_OF(l, struct client, monitor), buf_bytes(&line));
+    buf_deinit(&line);
+}
+
+static void monitor(struct local *l)
+{
+    struct client *c = l->c;
+    if (list_empty(&c->monitor)) list_push(&l->n->access.monitors, &c->monitor);
+    c->pushes_after = c->answer_seq + c->answer_count + 1;
+    reply_ok(l->out);
+}
+
+const struct local_row audit_locals[] = {{"monitor", monitor}, {0}};

@@ -1,0 +1,408 @@
+/* CLUSTER: the view that Redis Cluster's clients and tools have of a cluster. A node is the master
+ * of the slots of the groups it leads, and a replica of the others; what clients send to the wrong
+ * node is forwarded, so an old map costs a hop and no error. */
+#include "node/frontend/server_commands.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "ring/slot.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+struct place {
+    char id[41], host[64];
+    int64_t port, bus;
+    bool up;
+};
+
+static void place_split(const char *address, char *host, size_t size, int64_t *port)
+{
+    const char *colon = strrchr(address, ':');
+    size_t count = colon ? (size_t)(colon - address) : strlen(address);
+    if (count >= size) count = size - 1;
+    memcpy(host, address, count);
+    host[count] = 0;
+    *port = colon ? atoi(colon + 1) : 0;
+}
+
+/* How node `id` is shown: a name of 40 hex digits, its client address, whether it was heard of
+ * lately. */
+static struct place place_of(const struct client *c, uint16_t id)
+{
+    struct node *n = c->node;
+    struct place p = {.up = true};
+    char peer_host[64];
+    struct address at = client_address_of(c, id);
+    for (int i = 0; i < 40; i++)
+        p.id[i] = "0123456789abcdef"[hash_mix(n->identity.cluster ^ (uint64_t)(id * 64 + i)) & 15];
+    place_split(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);
+    place_split(at.text, p.host, sizeof p.host, &p.port);
+    if (!at.text[0]) { /* never met: the usual distance between the two ports */
+        memcpy(p.host, peer_host, sizeof p.host);
+        p.port = p.bus - 10000;
+    }
+    p.up = ring_node_heard(n, id);
+    return p;
+}
+
+/* Nodes that clients may be told of: those that are, or were lately, part of it. */
+static bool is_shown(const struct node *n, uint16_t id)
+{
+    bool witness = n->ring_node[id].witness && id != n->identity.node; /* nothing to ask it for */
+    return ring_shows(n, id) && n->ring_node[id].state != RING_NODE_GONE && !witness;
+}
+
+/* Runs of slots that are one group's, or one leading node's, in the order of slots: every slot is
+ * in one. Returns how many; `each` may be NULL. */
+typedef void range_each(void *ctx, struct group *g, int lo, int hi);
+
+static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each *each, void *ctx)
+{
+    size_t count = 0;
+    if (!n->group_count) return 0; /* not yet of any cluster */
+    for (int lo = 0, hi; lo < SLOT_COUNT; lo = hi) {
+        struct group *g = n->group[n->slot_group[lo]];
+        uint16_t leader = group_master(g);
+        for (hi = lo + 1; hi < SLOT_COUNT; hi++) {
+            const struct group *next = n->group[n->slot_group[hi]];
+            if (by_node ? group_master(next) != leader : next != g) break;
+        }
+        if (by_node && leader != node) continue;
+        count++;
+        if (each) each(ctx, g, lo, hi - 1);
+    }
+    return count;
+}
+
+static void count_lost(void *ctx, struct group *g, int lo, int hi)
+{
+    uint32_t *lost = ctx;
+    if (availability_leader(g)) return;
+    lost[0]++;
+    lost[1] += (uint32_t)(hi - lo + 1);
+}
+
+uint32_t cluster_leaderless(struct node *n)
+{
+    uint32_t lost[2] = {0};
+    (void)ranges_of(n, false, 0, count_lost, lost);
+    return lost[0];
+}
+
+bool cluster_serves(struct node *n)
+{
+    return cluster_leaderless(n) < ranges_of(n, false, 0, NULL, NULL);
+}
+
+static void cluster_info(struct local *l)
+{
+    struct buf text = {0};
+    uint32_t lost[2] = {0}, nodes = 0, masters = 0; /* lost: groups, slots */
+    size_t groups = ranges_of(l->n, false, 0, count_lost, lost);
+    int assigned = groups ? SLOT_COUNT : 0;
+    for (uint16_t i = 1; i <= l->n->node_max; i++) {
+        nodes += is_shown(l->n, i);
+        masters += is_shown(l->n, i) && ranges_of(l->n, true, i, NULL, NULL);
+    }
+    buf_printf(&text,
+               "cluster_enabled:%d\r\ncluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_"
+               "slots_ok:%u\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\n",
+               nodes > 1, lost[0] || !groups ? "fail" : "ok", assigned,
+               (uint32_t)assigned - lost[1], lost[1]);
+    buf_printf(
+        &text,
+        "cluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%llu\r\ncluster_my_"
+        "epoch:%llu\r\ncluster_groups:%zu\r\ncluster_groups_without_leader:%u\r\n",
+        nodes, masters,
+        (unsigned long long)(l->n->ring.epoch > l->n->node_max ? l->n->ring.epoch : l->n->node_max),
+        (unsigned long long)l->n->identity.node, groups, lost[0]);
+    reply_verbatim(l->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static void reply_place(const struct client *c, uint16_t id, struct reply *out)
+{
+    struct place p = place_of(c, id);
+    reply_array(out, 4);
+    reply_bulk_str(out, p.host);
+    reply_i64(out, p.port);
+    reply_bulk_str(out, p.id);
+    reply_array(out, 0);
+}
+
+/* Clients stay with a node for as long as the map names it. */
+static bool is_follower(const struct group *g, int m)
+{
+    const struct paxos_member *it = &g->config.member[m];
+    return it->node != group_master(g) && it->role == PAXOS_VOTER &&
+           ring_node_heard(g->node, it->node);
+}
+
+/* One entry of CLUSTER SLOTS: the leader, and (`replicas`) who follows it. */
+static void reply_range(const struct client *c, struct reply *out, struct group *g, int lo, int hi,
+                        bool replicas)
+{
+    uint16_t leader = group_master(g);
+    size_t others = 0;
+    for (int m = 0; replicas && m < g->config.count; m++) others += is_follower(g, m);
+    reply_array(out, 3 + others);
+    reply_i64(out, lo);
+    reply_i64(out, hi);
+    reply_place(c, leader, out);
+    for (int m = 0; others && m < g->config.count; m++)
+        if (is_follower(g, m)) reply_place(c, g->config.member[m].node, out);
+}
+
+/* A node leads some groups and follows in others, but redis-py takes it for what it is in the first
+ * entry that names it, and asks masters alone for DBSIZE or SCAN. So where each answers for what it
+ * leads, the first slot of each leader comes first, with it alone. */
+struct slots {
+    const struct client *client;
+    struct buf text;
+    struct reply out; /* to text */
+    size_t count;
+    bool leaders; /* of these, the first slots */
+    bool *seen;   /* by node */
+};
+
+static void slots_range(void *ctx, struct group *g, int lo, int hi)
+{
+    struct slots *s = ctx;
+    bool first = s->seen && s->seen[group_master(g)] != s->leaders;
+    if (first) s->seen[group_master(g)] = s->leaders;
+    if (s->leaders && !first) return;
+    if (s->leaders)
+        hi = lo;
+    else
+        lo += first;
+    if (lo > hi) return;
+    reply_range(s->client, &s->out, g, lo, hi, !s->leaders);
+    s->count++;
+}
+
+static void cluster_slots(struct local *l)
+{
+    struct slots s = {l->c, .out = {&s.text, l->out->version}};
+    if (l->n->config.redirect) {
+        s.seen = mem_zalloc(l->n->node_max + 1U);
+        s.leaders = true;
+        ranges_of(l->n, false, 0, slots_range, &s);
+        s.leaders = false;
+    }
+    ranges_of(l->n, false, 0, slots_range, &s);
+    reply_array(l->out, s.count);
+    buf_append_bytes(l->out->out, buf_bytes(&s.text));
+    buf_deinit(&s.text);
+    mem_free(s.seen);
+}
+
+static void range_text(void *ctx, struct group *g, int lo, int hi)
+{
+    (void)g;
+    if (lo == hi)
+        buf_printf(ctx, " %d", lo);
+    else
+        buf_printf(ctx, " %d-%d", lo, hi);
+}
+
+static void cluster_node_line(const struct client *c, uint16_t id, struct buf *text)
+{
+    struct node *n = c->node;
+    struct place p = place_of(c, id);
+    buf_printf(text, "%s %s:%lld@%lld %smaster%s - 0 %lld %u %s", p.id, p.host, (long long)p.port,
+               (long long)p.bus, id == n->identity.node ? "myself," : "", p.up ? "" : ",fail",
+               (long long)n->wall_ms, id, p.up ? "connected" : "disconnected");
+    ranges_of(n, true, id, range_text, text);
+    buf_append_bytes(text, BYTES("\n"));
+}
+
+static void cluster_nodes(struct local *l)
+{
+    struct buf text = {0};
+    for (uint16_t id = 1; id <= l->n->node_max; id++)
+        if (is_shown(l->n, id)) cluster_node_line(l->c, id, &text);
+    reply_verbatim(l->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static void range_pair(void *ctx, struct group *g, int lo, int hi)
+{
+    (void)g;
+    reply_i64(ctx, lo);
+    reply_i64(ctx, hi);
+}
+
+static void shard_node(const struct client *c, uint16_t id, bool master, struct reply *out)
+{
+    struct place p = place_of(c, id);
+    reply_map(out, 7);
+    reply_bulk_str(out, "id"), reply_bulk_str(out, p.id);
+    reply_bulk_str(out, "port"), reply_i64(out, p.port);
+    reply_bulk_str(out, "ip"), reply_bulk_str(out, p.host);
+    reply_bulk_str(out, "endpoint"), reply_bulk_str(out, p.host);
+    reply_bulk_str(out, "role"), reply_bulk_str(out, master ? "master" : "replica");
+    reply_bulk_str(out, "replication-offset"), reply_i64(out, 0);
+    reply_bulk_str(out, "health"), reply_bulk_str(out, p.up ? "online" : "fail");
+}
+
+static void cluster_shards(struct local *l)
+{
+    size_t count = 0;
+    for (uint16_t id = 1; id <= l->n->node_max; id++) count += is_shown(l->n, id);
+    reply_array(l->out, count);
+    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+        if (!is_shown(l->n, id)) continue;
+        reply_map(l->out, 2);
+        reply_bulk_str(l->out, "slots");
+        reply_array(l->out, 2 * ranges_of(l->n, true, id, NULL, NULL));
+        ranges_of(l->n, true, id, range_pair, l->out);
+        reply_bulk_str(l->out, "nodes");
+        reply_array(l->out, 1);
+        shard_node(l->c, id, true, l->out);
+    }
+}
+
+static void cluster_links(struct local *l)
+{
+    size_t count = 0;
+    for (uint16_t id = 1; id <= l->n->node_max; id++)
+        if (l->n->peers[id])
+            count += (l->n->peers[id]->out != NULL) + (l->n->peers[id]->in != NULL);
+    reply_array(l->out, count);
+    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+        for (int to = 0; l->n->peers[id] && to < 2; to++) {
+            struct io_conn *c = to ? l->n->peers[id]->out : l->n->peers[id]->in;
+            if (!c) continue;
+            struct place p = place_of(l->c, id);
+            reply_map(l->out, 6);
+            reply_bulk_str(l->out, "direction"), reply_bulk_str(l->out, to ? "to" : "from");
+            reply_bulk_str(l->out, "node"), reply_bulk_str(l->out, p.id);
+            reply_bulk_str(l->out, "create-time"), reply_i64(l->out, 0);
+            reply_bulk_str(l->out, "events"), reply_bulk_str(l->out, "rw");
+            reply_bulk_str(l->out, "send-buffer-allocated"),
+                reply_i64(l->out, (int64_t)c->out.capacity);
+            reply_bulk_str(l->out, "send-buffer-used"), reply_i64(l->out, (int64_t)c->out.size);
+        }
+    }
+}
+
+/* The id of the node with this name; 0 after an error. */
+static uint16_t node_named(const struct client *c, struct bytes name, struct reply *out)
+{
+    struct node *n = c->node;
+    for (uint16_t id = 1; id <= n->node_max; id++)
+        if (is_shown(n, id) && bytes_equal(name, bytes_str(place_of(c, id).id))) return id;
+    reply_errorf(out, "ERR Unknown node %.*s", (int)(name.size < 64 ? name.size : 64),
+                 (const char *)name.data);
+    return 0;
+}
+
+/* Does it have a replica of a group that `master` leads? */
+static bool follows(struct node *n, uint16_t id, uint16_t master)
+{
+    for (uint32_t i = 0; i < n->group_count && id != master; i++) {
+        const struct group *g = n->group[i];
+        if (g->row.state == RING_GROUP_SERVING && group_master(g) == master &&
+            group_replica_on(g, id) && !n->ring_node[id].witness)
+            return true;
+    }
+    return false;
+}
+
+static void cluster_replicas(struct local *l)
+{
+    struct buf text = {0};
+    size_t count = 0;
+    uint16_t master = node_named(l->c, l->a->v[2], l->out);
+    if (!master) return;
+    for (uint16_t id = 1; id <= l->n->node_max; id++)
+        count += is_shown(l->n, id) && follows(l->n, id, master);
+    reply_array(l->out, count);
+    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+        if (!is_shown(l->n, id) || !follows(l->n, id, master)) continue;
+        buf_clear(&text);
+        cluster_node_line(l->c, id, &text);
+        reply_bulk(l->out, bytes_of(text.data, text.size - 1));
+    }
+    buf_deinit(&text);
+}
+
+static void cluster_failures(struct local *l)
+{
+    uint16_t id = node_named(l->c, l->a->v[2], l->out);
+    if (id) reply_i64(l->out, !ring_node_heard(l->n, id));
+}
+
+/* ---- what changes a Redis Cluster ---- */
+
+#define TEXT_SLOTS                                                                                 \
+    "slots belong to groups; `synod group split` cuts one in two, `synod group move` moves a "     \
+    "replica of one"
+
+static void cluster_refused(struct local *l)
+{
+    reply_errorf(l->out, "ERR %s", l->row->text);
+}
+
+/* what: the argument that names the node; 0: this one. */
+static void cluster_leave(struct local *l)
+{
+    uint16_t id =
+        l->row->what ? node_named(l->c, l->a->v[l->row->what], l->out) : l->n->identity.node;
+    if (!id && l->row->what) return;
+    reply_errorf(l->out,
+                 "ERR a node leaves in two steps: `synod node drain %u`, and once it is empty "
+                 "`synod node remove %u`",
+                 id, id);
+}
+
+static void cluster_myid(struct local *l)
+{
+    reply_bulk_str(l->out, place_of(l->c, l->n->identity.node).id);
+}
+
+static void cluster_keyslot(struct local *l)
+{
+    reply_i64(l->out, slot_of(l->a->v[2]));
+}
+
+static void cluster_epoch(struct local *l)
+{
+    char epoch[32];
+    snprintf(epoch, sizeof epoch, "STILL %llu", (unsigned long long)l->n->ring.epoch);
+    reply_simple(l->out, epoch);
+}
+
+const struct local_row cluster_locals[] = {
+    {"cluster|info", cluster_info},
+    {"cluster|slots", cluster_slots},
+    {"cluster|shards", cluster_shards},
+    {"cluster|nodes", cluster_nodes},
+    {"cluster|links", cluster_links},
+    {"cluster|replicas", cluster_replicas},
+    {"cluster|slaves", cluster_replicas},
+    {"cluster|count-failure-reports", cluster_failures},
+    {"cluster|myid", cluster_myid},
+    {"cluster|myshardid", cluster_myid},
+    {"cluster|keyslot", cluster_keyslot},
+    {"cluster|bumpepoch", cluster_epoch},
+    {"cluster|reset", cluster_leave},
+    {"cluster|forget", cluster_leave, 2},
+    {"cluster|addslots", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|addslotsrange", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|delslots", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|delslotsrange", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|setslot", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|flushslots", cluster_refused, .text = TEXT_SLOTS},
+    {"cluster|failover", cluster_refused,
+     .text = "groups fail over by themselves; `synod group transfer GROUP NODE` hands the "
+             "leadership of one over"},
+    {"cluster|meet", cluster_refused,
+     .text = "a node joins by itself: start it with `synod server --data DIR --join HOST:PORT`, "
+             "the peer address of any node"},
+    {"cluster|replicate", cluster_refused,
+     .text = "replicas are placed by themselves; `synod group move GROUP FROM TO` moves one"},
+    {"cluster|set-config-epoch", cluster_refused,
+     .text = "the epoch is the cluster map's, and grows with each change by itself"},
+    {0},
+};

@@ -1,0 +1,537 @@
+/* CONFIG: what can be seen and changed of a running node. */
+#include "node/frontend/server_commands.h"
+#include "redis/command/notify.h"
+#include "base/mem.h"
+
+struct setting {
+    const char *name;
+    void (*get)(struct node *n, struct buf *out);
+    bool (*set)(struct node *n, struct bytes value);
+    void (*decree)(struct local *l,
+                   struct bytes value); /* it is the cluster's: `set` only checks */
+};
+
+static void get_empty(struct node *n, struct buf *out)
+{
+    (void)n, (void)out;
+}
+
+static void get_no(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("no"));
+}
+
+static void get_yes(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("yes"));
+}
+
+static void get_always(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("always"));
+}
+
+static void get_databases(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%u", node_databases(n));
+}
+
+static void get_maxmemory(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("0"));
+}
+
+static void get_policy(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("noeviction"));
+}
+
+static void get_cluster(struct node *n, struct buf *out)
+{
+    buf_append_bytes(out, bytes_str(ring_is_cluster(n) ? "yes" : "no"));
+}
+
+static void get_bind(struct node *n, struct buf *out)
+{
+    const char *at = n->config.bind_client ? n->config.bind_client : n->listen;
+    if (strchr(at, '/')) at = strrchr(at, '/') + 1;
+    buf_append(out, at, (size_t)(strrchr(at, ':') - at));
+}
+
+static void get_port(struct node *n, struct buf *out)
+{
+    const char *colon = strrchr(n->listen, ':');
+    buf_append_bytes(out, bytes_str(colon ? colon + 1 : "0"));
+}
+
+static void get_tls_port(struct node *n, struct buf *out)
+{
+    buf_append_bytes(out,
+                     bytes_str(n->config.bind_tls ? strrchr(n->config.bind_tls, ':') + 1 : "0"));
+}
+
+static void get_clients(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%u", n->config.clients_max);
+}
+
+static bool set_clients(struct node *n, struct bytes value)
+{
+    int64_t v;
+    if (!bytes_to_i64(value, &v) || v < 1 || v > n->config.clients_limit) return false;
+    n->config.clients_max = (uint32_t)v;
+    return true;
+}
+
+static void get_tracked(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->tracking->keys_max);
+}
+
+static bool set_tracked(struct node *n, struct bytes value)
+{
+    int64_t most;
+    if (!bytes_to_i64(value, &most) || most < 0) return false;
+    n->tracking->keys_max = (uint64_t)most;
+    return true;
+}
+
+static void get_slow(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%lld", (long long)n->slow_micros);
+}
+
+static bool set_slow(struct node *n, struct bytes value)
+{
+    return bytes_to_i64(value, &n->slow_micros);
+}
+
+static void get_slow_max(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->slow_max);
+}
+
+static bool set_slow_max(struct node *n, struct bytes value)
+{
+    int64_t max;
+    if (!bytes_to_i64(value, &max) || max < 0) return false;
+    n->slow_max = max < SLOW_ENTRIES ? (uint64_t)max : SLOW_ENTRIES;
+    if (n->slow_count > n->slow_max) n->slow_count = n->slow_max ? n->slow_count : 0;
+    return true;
+}
+
+static void get_idle(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)(n->idle_ns / (1000 * MS)));
+}
+
+static bool set_idle(struct node *n, struct bytes value)
+{
+    int64_t seconds;
+    if (!bytes_to_i64(value, &seconds) || seconds < 0 || seconds > 1000000000) return false;
+    n->idle_ns = (uint64_t)seconds * 1000 * MS;
+    return true;
+}
+
+static void get_begin_max(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%lld", (long long)n->begin_ms_max);
+}
+
+static bool set_begin_max(struct node *n, struct bytes value)
+{
+    int64_t ms;
+    if (!bytes_to_i64(value, &ms) || ms < 1 || ms > SESSION_MS_MAX) return false;
+    n->begin_ms_max = ms;
+    return true;
+}
+
+static void get_budget(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->config.budget_bytes);
+}
+
+static bool set_budget(struct node *n, struct bytes value)
+{
+    int64_t bytes;
+    if (!bytes_to_i64(value, &bytes) || (bytes && bytes < (int64_t)BUDGET_MIN)) return false;
+    budget_set(n, (uint64_t)bytes);
+    return true;
+}
+
+static void get_snapshot_rate(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->config.snapshot_rate);
+}
+
+static bool set_snapshot_rate(struct node *n, struct bytes value)
+{
+    int64_t rate;
+    if (!bytes_to_i64(value, &rate) || rate < 0) return false;
+    node_limit_snapshots(n, (uint64_t)rate);
+    return true;
+}
+
+static void get_read_mode(struct node *n, struct buf *out)
+{
+    buf_append_bytes(out, bytes_str(n->config.read_mode == NODE_READ_QUORUM ? "quorum" : "lease"));
+}
+
+static bool set_read_mode(struct node *n, struct bytes value)
+{
+    bool quorum = bytes_equal_nocase(value, "quorum");
+    if (!quorum && !bytes_equal_nocase(value, "lease")) return false;
+    n->config.read_mode = quorum ? NODE_READ_QUORUM : NODE_READ_LEASE;
+    return true;
+}
+
+static void get_script_time(struct node *n, struct buf *out)
+{
+    uint64_t ns = script_engine_limits(n->scripts.engine)->time_ns;
+    buf_printf(out, "%llu", (unsigned long long)(ns / MS));
+}
+
+/* More than 250 or so may cost the node its leaderships (node.h, election_ms). */
+static bool set_script_time(struct node *n, struct bytes value)
+{
+    int64_t ms;
+    if (!bytes_to_i64(value, &ms) || ms < 1 || ms > 5000) return false;
+    struct script_limits *l = script_engine_limits(n->scripts.engine);
+    l->time_ns = (uint64_t)ms * MS;
+    l->steps = SCRIPT_STEPS / (SCRIPT_TIME_NS / MS) * (uint64_t)ms;
+    return true;
+}
+
+static void get_scripting(struct node *n, struct buf *out)
+{
+    (n->config.scripting_disabled ? get_no : get_yes)(n, out);
+}
+
+static void get_protected(struct node *n, struct buf *out)
+{
+    (n->config.protected_mode ? get_yes : get_no)(n, out);
+}
+
+static bool set_protected(struct node *n, struct bytes value)
+{
+    bool yes = bytes_equal_nocase(value, "yes");
+    if (!yes && !bytes_equal_nocase(value, "no")) return false;
+    n->config.protected_mode = yes;
+    return true;
+}
+
+static void get_events(struct node *n, struct buf *out)
+{
+    events_format(n->ring.events, out);
+}
+
+static bool check_events(struct node *n, struct bytes value)
+{
+    (void)n;
+    return events_parse(value, &(uint16_t){0});
+}
+
+static void decree_events(struct local *l, struct bytes value)
+{
+    decree(l, (struct bytes[]){BYTES("events"), value}, 2);
+}
+
+static bool check_password(struct node *n, struct bytes value)
+{
+    (void)n;
+    return value.size <= NODE_PASSWORD_MAX;
+}
+
+static void get_bulk(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_printf(out, "%u", RESP_BULK_MAX);
+}
+
+static void get_refusals(struct node *n, struct buf *out)
+{
+    buf_printf(out, "%llu", (unsigned long long)n->access.refusals_max);
+}
+
+static bool set_refusals(struct node *n, struct bytes value)
+{
+    int64_t most;
+    if (!bytes_to_i64(value, &most) || most < 0 || most > 10000) return false;
+    n->access.refusals_max = (uint64_t)most;
+    return true;
+}
+
+static void get_channels(struct node *n, struct buf *out)
+{
+    (void)n;
+    buf_append_bytes(out, BYTES("resetchannels"));
+}
+
+static const struct setting settings[] = {
+    {"acl-pubsub-default", get_channels, NULL},
+    {"acllog-max-len", get_refusals, set_refusals},
+    {"appendfsync", get_always, NULL},
+    {"appendonly", get_yes, NULL},
+    {"begin-timeout-max", get_begin_max, set_begin_max},
+    {"busy-reply-threshold", get_script_time, set_script_time},
+    {"cluster-enabled", get_cluster, NULL},
+    {"bind", get_bind, NULL},
+    {"daemonize", get_no, NULL},
+    {"replicaof", get_empty, NULL},
+    {"slaveof", get_empty, NULL},
+    {"databases", get_databases, NULL},
+    {"lua-time-limit", get_script_time, set_script_time},
+    {"maxclients", get_clients, set_clients},
+    {"maxmemory", get_maxmemory, NULL},
+    {"maxmemory-clients", get_maxmemory, NULL},
+    {"maxmemory-policy", get_policy, NULL},
+    {"node-memory", get_budget, set_budget},
+    {"notify-keyspace-events", get_events, check_events, decree_events},
+    {"port", get_port, NULL},
+    {"protected-mode", get_protected, set_protected},
+    {"proto-max-bulk-len", get_bulk, NULL},
+    {"read-mode", get_read_mode, set_read_mode},
+    {"requirepass", get_empty, check_password, acl_require},
+    {"scripting", get_scripting, NULL},
+    {"slowlog-log-slower-than", get_slow, set_slow},
+    {"slowlog-max-len", get_slow_max, set_slow_max},
+    {"snapshot-rate", get_snapshot_rate, set_snapshot_rate},
+    {"timeout", get_idle, set_idle},
+    {"tls-port", get_tls_port, NULL},
+    {"tracking-table-max-keys", get_tracked, set_tracked},
+    {"cluster-announce-ip", get_empty, NULL},
+    {"replica-read-only", get_no, NULL},
+};
+#define SETTING_COUNT (sizeof settings / sizeof *settings)
+
+/* What Redis's tools and tests set, and synod has no use for: how small collections are encoded,
+ * what is done in the background. Values are kept, and given back. */
+static const struct kept {
+    const char *name, *value;
+} kept[] = {
+    {"active-expire-effort", "1"},
+    {"activedefrag", "no"},
+    {"activerehashing", "yes"},
+    {"aof-use-rdb-preamble", "yes"},
+    {"client-output-buffer-limit",
+     "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60"},
+    {"client-query-buffer-limit", "1073741824"},
+    {"hash-max-listpack-entries", "512"},
+    {"hash-max-listpack-value", "64"},
+    {"hash-max-ziplist-entries", "512"},
+    {"hash-max-ziplist-value", "64"},
+    {"hll-sparse-max-bytes", "3000"},
+    {"latency-monitor-threshold", "0"},
+    {"latency-tracking", "yes"},
+    {"lazyfree-lazy-eviction", "no"},
+    {"lazyfree-lazy-expire", "no"},
+    {"lazyfree-lazy-server-del", "no"},
+    {"lazyfree-lazy-user-del", "no"},
+    {"lazyfree-lazy-user-flush", "no"},
+    {"list-compress-depth", "0"},
+    {"list-max-listpack-size", "-2"},
+    {"list-max-ziplist-size", "-2"},
+    {"maxmemory-samples", "5"},
+    {"repl-diskless-sync", "yes"},
+    {"save", ""},
+    {"set-max-intset-entries", "512"},
+    {"set-max-listpack-entries", "128"},
+    {"set-max-listpack-value", "64"},
+    {"stream-node-max-bytes", "4096"},
+    {"stream-node-max-entries", "100"},
+    {"tcp-keepalive", "300"},
+    {"zset-max-listpack-entries", "128"},
+    {"zset-max-listpack-value", "64"},
+    {"zset-max-ziplist-entries", "128"},
+    {"zset-max-ziplist-value", "64"},
+};
+#define KEPT_COUNT (sizeof kept / sizeof *kept)
+#define KEPT_MAX   256 /* bytes of a value */
+
+static const char *kept_value(const struct node *n, size_t i)
+{
+    return n->kept && n->kept[i] ? n->kept[i] : kept[i].value;
+}
+
+/* KEPT_COUNT: it is none of those. */
+static size_t kept_find(struct bytes name)
+{
+    size_t i = 0;
+    while (i < KEPT_COUNT && !bytes_equal_nocase(name, kept[i].name)) i++;
+    return i;
+}
+
+static void kept_set(struct node *n, size_t i, struct bytes value)
+{
+    if (!n->kept) n->kept = mem_zalloc(KEPT_COUNT * sizeof *n->kept);
+    mem_free(n->kept[i]);
+    n->kept[i] = mem_zalloc(value.size + 1);
+    if (value.size) memcpy(n->kept[i], value.data, value.size);
+}
+
+void settings_deinit(struct node *n)
+{
+    for (size_t i = 0; i < KEPT_COUNT && n->kept; i++) mem_free(n->kept[i]);
+    mem_free(n->kept);
+}
+
+#define GET_PATTERNS_MAX 8192u /* bytes; each pattern is matched against every setting's name */
+
+static bool setting_wanted(const struct local *l, const char *name)
+{
+    for (uint32_t i = 2; i < l->a->count; i++)
+        if (bytes_glob(l->a->v[i], bytes_str(name), true)) return true;
+    return false;
+}
+
+/* The name of a setting of the program's; NULL: there are not so many. */
+static const char *outer_name(const struct node *n, size_t i)
+{
+    return n->config.settings && i < NODE_SETTINGS_MAX ? n->config.settings->name[i] : NULL;
+}
+
+/* Its place; SIZE_MAX: it is none of those. */
+static size_t outer_find(const struct node *n, struct bytes name)
+{
+    for (size_t i = 0; outer_name(n, i); i++)
+        if (bytes_equal_nocase(name, outer_name(n, i))) return i;
+    return SIZE_MAX;
+}
+
+/* All that are named at once: a certificate and its key change together. */
+static bool outer_set(struct local *l)
+{
+    const struct bytes *value[NODE_SETTINGS_MAX] = {0};
+    char error[512];
+    bool any = false;
+    for (uint32_t i = 2; i < l->a->count; i += 2) {
+        size_t at = outer_find(l->n, l->a->v[i]);
+        if (at != SIZE_MAX) value[at] = &l->a->v[i + 1], any = true;
+    }
+    if (!any || l->n->config.settings->set(l->n->config.ctx, value, error, sizeof error))
+        return true;
+    return reply_errorf(l->out, "ERR CONFIG SET failed - %s", error), false;
+}
+
+static void local_config_get(struct local *l)
+{
+    size_t count = 0, pattern_bytes = 0;
+    for (uint32_t i = 2; i < l->a->count; i++) pattern_bytes += l->a->v[i].size + 1;
+    if (pattern_bytes > GET_PATTERNS_MAX)
+        return reply_errorf(l->out, "ERR CONFIG GET takes patterns of at most %u bytes together",
+                            GET_PATTERNS_MAX);
+    for (size_t i = 0; outer_name(l->n, i); i++) count += setting_wanted(l, outer_name(l->n, i));
+    for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_wanted(l, settings[i].name);
+    for (size_t i = 0; i < KEPT_COUNT; i++) count += setting_wanted(l, kept[i].name);
+    reply_map(l->out, count);
+    for (size_t i = 0; outer_name(l->n, i); i++) {
+        if (!setting_wanted(l, outer_name(l->n, i))) continue;
+        reply_bulk_str(l->out, outer_name(l->n, i));
+        reply_bulk_str(l->out, l->n->config.settings->get(l->n->config.ctx, i));
+    }
+    for (size_t i = 0; i < SETTING_COUNT; i++) {
+        if (!setting_wanted(l, settings[i].name)) continue;
+        struct buf value = {0};
+        settings[i].get(l->n, &value);
+        reply_bulk_str(l->out, settings[i].name);
+        reply_bulk(l->out, buf_bytes(&value));
+        buf_deinit(&value);
+    }
+    for (size_t i = 0; i < KEPT_COUNT; i++) {
+        if (!setting_wanted(l, kept[i].name)) continue;
+        reply_bulk_str(l->out, kept[i].name);
+        reply_bulk_str(l->out, kept_value(l->n, i));
+    }
+}
+
+static const struct setting *setting_find(struct bytes name)
+{
+    for (size_t i = 0; i < SETTING_COUNT; i++)
+        if (bytes_equal_nocase(name, settings[i].name)) return &settings[i];
+    return NULL;
+}
+
+static bool names_twice(const struct cmd_args *a)
+{
+    if (a->count / 2 > SETTING_COUNT + KEPT_COUNT + NODE_SETTINGS_MAX) return true;
+    for (uint32_t i = 2; i < a->count; i += 2)
+        for (uint32_t j = 2; j < i; j += 2)
+            if (bytes_compare_nocase(a->v[i], a->v[j]) == 0) return true;
+    return false;
+}
+
+static bool set_fails(struct local *l, struct bytes name, const char *why)
+{
+    reply_errorf(l->out, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
+                 (int)name.size, (const char *)name.data, why);
+    return false;
+}
+
+/* Argument i names it. Appends what it was to `was`. */
+static bool set_one(struct local *l, uint32_t i, struct buf *was, uint32_t *decreed)
+{
+    struct bytes name = l->a->v[i], value = l->a->v[i + 1];
+    const struct setting *s = setting_find(name);
+    size_t at = kept_find(name);
+    if (outer_find(l->n, name) != SIZE_MAX) return true;
+    if (at < KEPT_COUNT && value.size <= KEPT_MAX) {
+        buf_append_bytes(was, bytes_str(kept_value(l->n, at)));
+        return kept_set(l->n, at, value), true;
+    }
+    if (!s) {
+        reply_errorf(l->out, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
+                     (int)(name.size < 64 ? name.size : 64), (const char *)name.data);
+        return false;
+    }
+    s->get(l->n, was);
+    if (!s->set)
+        return bytes_equal(buf_bytes(was), value) ||
+               set_fails(l, name, "can't set immutable config");
+    if (!s->set(l->n, value)) return set_fails(l, name, "argument couldn't be parsed");
+    if (s->decree && *decreed)
+        return reply_error(l->out, "ERR set what is the whole cluster's one at a time"), false;
+    if (s->decree) *decreed = i;
+    return true;
+}
+
+static void set_back(struct node *n, struct bytes name, struct bytes was)
+{
+    const struct setting *s = setting_find(name);
+    if (kept_find(name) < KEPT_COUNT) kept_set(n, kept_find(name), was);
+    if (s && s->set) (void)s->set(n, was);
+}
+
+/* All, or none. */
+static void local_config_set(struct local *l)
+{
+    const struct cmd_args *a = l->a;
+    uint32_t decreed = 0, i = 2;
+    if (a->count % 2)
+        return reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
+    if (names_twice(a)) return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
+    struct buf *was = mem_zalloc(a->count / 2 * sizeof *was);
+    while (i < a->count && set_one(l, i, &was[i / 2], &decreed)) i += 2;
+    bool done = i == a->count && outer_set(l);
+    while (!done && (i -= 2)) set_back(l->n, a->v[i], buf_bytes(&was[i / 2]));
+    for (i = 0; i < a->count / 2; i++) buf_deinit(&was[i]);
+    mem_free(was);
+    if (done)
+        decreed ? setting_find(a->v[decreed])->decree(l, a->v[decreed + 1]) : reply_ok(l->out);
+}
+
+static void local_config_rewrite(struct local *l)
+{
+    reply_error(l->out, "ERR The server is running without a config file");
+}
+
+const struct local_row config_locals[] = {
+    {"config|get", local_config_get},
+    {"config|rewrite", local_config_rewrite},
+    {"config|set", local_config_set},
+    {0},
+};

@@ -1,0 +1,58 @@
+/* What others do to a client, or ask about it, outside its commands and answers (client.c). */
+#include "node/frontend/frontend.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+struct address client_address_of(const struct client *c, uint16_t node)
+{
+    struct address a = {""};
+    const char *plain = node_client_address(c->node, node), *port = strrchr(plain, ':');
+    if (port)
+        snprintf(a.text, sizeof a.text, "%.*s:%d", (int)(port - plain), plain,
+                 atoi(port + 1) + (c->conn->secure ? c->node->config.tls_shift : 0));
+    return a;
+}
+
+void client_cut_off(struct client *c, const char *why)
+{
+    c->closing = true;
+    c->cut_off = why;
+    c->node->clients_at = 0;
+    alarm_set(&c->node->alarms, &c->node->look, 0); /* before anything more is done for it */
+}
+
+void client_give(struct client *c, struct bytes push)
+{
+    struct node *n = c->node;
+    size_t behind = io_conn_backlog(c->conn) + c->held.size - c->held_at;
+    if (c->closing) return;
+    if (behind + push.size > IO_OUT_LOW) {
+        budget_take(n, push.size);
+        if (behind > LISTENER_BEHIND_MAX || !budget_left(n)) {
+            n->stats.stuck++;
+            return client_cut_off(c, "it listens, and is too far behind");
+        }
+    }
+    n->stats.net_out += push.size;
+    client_tell(c, push);
+}
+
+/* Clients go on after a refusal (ioredis), where they were: so it is the last that they hear. */
+bool client_may_select(struct client *c, int64_t db, struct reply *out)
+{
+    const struct node *n = c->node;
+    if (db >= 0 && db < node_databases(n)) return true;
+    reply_errorf(out,
+                 "ERR DB index is out of range: the last is %d (%s); the connection is closed, so "
+                 "that nothing is done in one that was meant for another",
+                 node_databases(n) - 1,
+                 node_level(n) < DATABASE_LEVEL ? "until all nodes are upgraded" : "--databases");
+    c->closing = true;
+    return false;
+}
+
+struct client *client_by_id(struct node *n, uint64_t id)
+{
+    return map_get(&n->clients_by_id, id);
+}

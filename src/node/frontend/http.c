@@ -1,0 +1,121 @@
+/* The HTTP port: /healthz, /readyz, and /metrics for who may ask INFO. One GET a connection and no
+ * bodies: so little of HTTP needs no library, and over io.h it has the node's own TLS. */
+#include "node/frontend/frontend.h"
+#include "base/mem.h"
+
+#include <openssl/evp.h>
+
+#define HEAD_MAX     8192
+#define SCRAPERS_MAX 64 /* that have not asked yet: then the oldest goes */
+#define ASK_WITHIN   (5000 * MS)
+
+struct scraper {
+    struct list link;
+    struct io_conn *conn;
+    uint64_t came;
+};
+
+static void closed(void *ctx, struct io_conn *conn, int error)
+{
+    struct scraper *s = conn->user;
+    (void)ctx, (void)error;
+    list_remove(&s->link);
+    mem_free(s);
+}
+
+static void hang_up(struct io_conn *conn, bool flush)
+{
+    closed(NULL, conn, 0);
+    io_conn_close(conn, flush);
+}
+
+static struct scraper *oldest(const struct node *n)
+{
+    return list_empty(&n->scrapers) ? NULL : LIST_OF(n->scrapers.next, struct scraper, link);
+}
+
+static void opened(void *ctx, struct io_conn *conn)
+{
+    struct node *n = ctx;
+    struct scraper *s = mem_alloc(sizeof *s);
+    int count = 0;
+    node_begin(n);
+    for (struct list *l = n->scrapers.next; l != &n->scrapers; l = l->next) count++;
+    if (count == SCRAPERS_MAX) hang_up(oldest(n)->conn, false);
+    *s = (struct scraper){.conn = conn, .came = n->now};
+    list_push(&n->scrapers, &s->link);
+    io_conn_set_user(conn, s);
+    io_conn_set_limit(conn, HEAD_MAX);
+}
+
+/* RFC 7617. NULL: nobody. */
+static const struct user *user_of(struct node *n, const struct io_conn *conn, const char *head)
+{
+    static const char field[] = "\r\nauthorization: basic ";
+    const char *at = strcasestr(head, field), *error;
+    char pair[HEAD_MAX] = "";
+    if (!at) return auth_unasked(n, conn);
+    at += strlen(field);
+    int size = EVP_DecodeBlock((uint8_t *)pair, (const uint8_t *)at, (int)strcspn(at, "\r"));
+    const char *colon = size > 0 ? strchr(pair, ':') : NULL;
+    return colon ? auth_identify(n, conn, bytes_of(pair, (size_t)(colon - pair)),
+                                 bytes_str(colon + 1), &error)
+                 : NULL;
+}
+
+static bool asks_for(const char *head, const char *path)
+{
+    return bytes_equal(bytes_of(head + 4, strcspn(head + 4, " ?")), bytes_str(path));
+}
+
+/* Returns the status. A node is ready if some group is served: one group that is down must not take
+ * all nodes from a balancer. */
+static const char *answer(struct node *n, const struct io_conn *conn, const char *head,
+                          struct buf *body)
+{
+    if (strncmp(head, "GET ", 4) != 0) return "501 Not Implemented";
+    if (asks_for(head, "/healthz")) return "200 OK";
+    if (asks_for(head, "/readyz"))
+        return n->taking_part && !n->stopping && cluster_serves(n) ? "200 OK"
+                                                                   : "503 Service Unavailable";
+    if (!asks_for(head, "/metrics")) return "404 Not Found";
+    const struct user *u = auth_protects(n, conn) ? NULL : user_of(n, conn, head);
+    if (!u) return "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"synod\"";
+    if (user_judge(u, command_named("info"), &(struct cmd_args){0}, 0).kind) return "403 Forbidden";
+    metrics_put(n, body);
+    return "200 OK";
+}
+
+static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
+{
+    struct node *n = ctx;
+    struct buf body = {0};
+    if (!memmem(in.data, in.size, "\r\n\r\n", 4)) return 0;
+    node_begin(n);
+    io_doing(n->io, "answering HTTP", UINT32_MAX);
+    struct buf head = buf_copy(bytes_of(in.data, in.size < HEAD_MAX ? in.size : HEAD_MAX));
+    buf_u8(&head, 0);
+    const char *status = answer(n, conn, (const char *)head.data, &body);
+    if (!body.size) buf_printf(&body, "%.*s\n", (int)strcspn(status, "\r"), status);
+    buf_printf(io_conn_out(conn),
+               "HTTP/1.1 %s\r\nContent-Type: text/plain; version=0.0.4\r\n"
+               "Content-Length: %zu\r\nConnection: close\r\n\r\n",
+               status, body.size);
+    buf_append_bytes(io_conn_out(conn), buf_bytes(&body));
+    buf_deinit(&head), buf_deinit(&body);
+    hang_up(conn, true);
+    return in.size;
+}
+
+const struct io_handler http_handler = {.opened = opened, .data = data, .closed = closed};
+
+void http_look(struct node *n)
+{
+    while (oldest(n) && node_due(n, oldest(n)->came + ASK_WITHIN)) hang_up(oldest(n)->conn, false);
+}
+
+void http_free(struct node *n)
+{
+    if (n->http_listener) io_unlisten(n->io, n->http_listener);
+    while (oldest(n)) hang_up(oldest(n)->conn, false);
+}

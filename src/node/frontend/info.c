@@ -1,0 +1,402 @@
+/* INFO: the sections and fields that Redis's tools read, with true values or none. */
+#include "node/frontend/frontend.h"
+#include "base/mem.h"
+#include "redis/command/contain.h"
+#include "shard/key_layout.h"
+
+#include <stdio.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+typedef void info_section(struct node *n, struct buf *out);
+
+static const char *port_of(const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    return colon ? colon + 1 : "0";
+}
+
+static void info_server(struct node *n, struct buf *out)
+{
+    uint64_t up = (n->now - n->started_at) / (1000 * MS);
+    buf_printf(out,
+               "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
+               "\r\nredis_mode:%s\r\nos:Linux\r\narch_"
+               "bits:64\r\n",
+               ring_is_cluster(n) ? "cluster" : "standalone");
+    buf_printf(out,
+               "multiplexing_api:%s\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%s\r\nserver_time_"
+               "usec:%lld\r\n",
+               n->config.backend_name ? n->config.backend_name : "?", (long)getpid(), n->run_id,
+               port_of(n->listen), (long long)n->wall_ms * 1000);
+    buf_printf(out,
+               "uptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\nhz:100\r\nnode_id:%u\r\ncluster_"
+               "id:%016llx\r\n",
+               (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
+               (unsigned long long)n->identity.cluster);
+    buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_level(n), node_level_max(n));
+    if (n->outside.certificate_ends_s)
+        buf_printf(out, "tls_certificate_ends:%lld\r\n", (long long)n->outside.certificate_ends_s);
+    buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n", n->config.audit != NULL,
+               (unsigned long long)n->outside.audit_lost);
+    buf_printf(out, "clock_wrong_ms:%lld\r\n", (long long)clock_wrong_ms(&n->clock));
+}
+
+static void info_clients(struct node *n, struct buf *out)
+{
+    buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
+               n->client_count, n->config.clients_max, n->held_back + n->blocked_count);
+    const struct tracking *t = n->tracking;
+    buf_printf(out,
+               "tracking_clients:%zu\r\ntracking_total_keys:%zu\r\ntracking_total_items:%llu\r\n"
+               "tracking_total_prefixes:%llu\r\n",
+               t->trackers.count, t->keys.count, (unsigned long long)t->items,
+               (unsigned long long)t->prefixes);
+}
+
+uint64_t info_memory_bytes(struct node *n)
+{
+    return n->config.resident ? n->config.resident(n->config.ctx, UINT64_MAX) : 0;
+}
+
+static void info_memory(struct node *n, struct buf *out)
+{
+    size_t recent = 0;
+    uint64_t memory = info_memory_bytes(n), peak = memory;
+    struct rusage u;
+    if (!getrusage(RUSAGE_SELF, &u)) peak = (uint64_t)u.ru_maxrss * 1024;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->shard) recent += space_memory(n->group[i]->shard->space);
+    buf_printf(out,
+               "used_memory:%llu\r\nused_memory_human:%.2fM\r\nused_memory_rss:%llu\r\nused_memory_"
+               "peak:%llu\r\nnode_"
+               "memory_budget:%llu\r\nrecent_bytes:%zu\r\nrecent_limit:%zu\r\n",
+               (unsigned long long)memory, (double)memory / 1048576.0, (unsigned long long)memory,
+               (unsigned long long)peak, (unsigned long long)n->config.budget_bytes, recent,
+               n->config.memory_bytes);
+    buf_printf(
+        out, "used_memory_vm_eval:%zu\r\nnumber_of_cached_scripts:%u\r\nnumber_of_functions:%u\r\n",
+        script_engine_memory(n->scripts.engine), script_engine_count(n->scripts.engine),
+        n->scripts.names);
+    buf_printf(out, "maxmemory:0\r\nmaxmemory_human:0B\r\nmaxmemory_policy:noeviction\r\nmem_"
+                    "allocator:jemalloc\r\n");
+}
+
+static void info_persistence(struct node *n, struct buf *out)
+{
+    struct log_stats s;
+    log_stats(n->log, &s);
+    buf_printf(out,
+               "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\nrdb_bgsave_in_"
+               "progress:0\r\naof_last_write_status:ok\r\n",
+               !n->taking_part); /* ioredis waits for 0 */
+    buf_printf(out,
+               "log_records:%llu\r\nlog_bytes:%llu\r\nlog_writes:%llu\r\nlog_segments:%llu\r\nlog_"
+               "segment_bytes:%llu\r\nlog_recycled:%llu\r\n",
+               (unsigned long long)s.records, (unsigned long long)s.bytes,
+               (unsigned long long)s.writes, (unsigned long long)s.segments,
+               (unsigned long long)s.segment_bytes, (unsigned long long)s.recycled);
+    buf_printf(out,
+               "log_write_us_avg:%llu\r\nlog_write_us_max:%llu\r\nlog_full:%d\r\n"
+               "log_reserve_bytes:%llu\r\n",
+               (unsigned long long)(s.writes ? s.write_ns_total / s.writes / 1000 : 0),
+               (unsigned long long)s.write_ns_max / 1000, n->log_full,
+               (unsigned long long)s.reserve_bytes);
+    buf_printf(out, "log_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
+               (unsigned long long)s.write_ns_total / 1000, (long long)io_room(n->io));
+    if (n->config.engine) n->config.engine->ops->stats(n->config.engine, out);
+}
+
+static void info_commandstats(struct node *n, struct buf *out)
+{
+    usage_put_commands(n, out);
+}
+
+static void info_latencystats(struct node *n, struct buf *out)
+{
+    usage_put_latencies(n, out);
+}
+
+static void info_errorstats(struct node *n, struct buf *out)
+{
+    usage_put_errors(n, out);
+}
+
+static void info_overload(const struct node *n, struct buf *out)
+{
+    const struct {
+        const char *name;
+        uint64_t value;
+    } fields[] = {{"lock_conflicts", n->stats.lock_conflicts},
+                  {"transaction_queue_length", n->txn_queue.waiting},
+                  {"transactions_queued", n->txn_queue.arrivals},
+                  {"refused_overload", n->stats.refused_overload},
+                  {"refused_locked", n->stats.refused_locked},
+                  {"refused_no_leader", n->stats.refused_no_leader},
+                  {"refused_timeout", n->stats.refused_timeout}};
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+        buf_printf(out, "%s:%llu\r\n", fields[i].name, (unsigned long long)fields[i].value);
+}
+
+static void info_stats(struct node *n, struct buf *out)
+{
+    const struct node_stats *s = &n->stats;
+    buf_printf(out,
+               "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\ninstantaneous_"
+               "ops_per_sec:%llu\r\ntotal_net_input_bytes:%llu\r\n",
+               (unsigned long long)s->connections, (unsigned long long)s->commands,
+               (unsigned long long)n->ops_per_s, (unsigned long long)s->net_in);
+    buf_printf(out,
+               "rejected_connections:%llu\r\nclients_closed_unread:%llu\r\ncommands_evaluated:%"
+               "llu\r\ncommands_forwarded:%"
+               "llu\r\ncommands_for_peers:%llu\r\nread_misses:%llu\r\n",
+               (unsigned long long)s->rejected, (unsigned long long)s->stuck,
+               (unsigned long long)s->evaluated, (unsigned long long)s->forwarded,
+               (unsigned long long)s->forwarded_in, (unsigned long long)s->misses);
+    buf_printf(out,
+               "entries_chosen:%llu\r\neffects_bytes:%llu\r\nread_rounds_lease:%llu\r\nread_rounds_"
+               "quorum:%llu\r\nleaderships_begun:%llu\r\n",
+               (unsigned long long)s->entries, (unsigned long long)s->effects_bytes,
+               (unsigned long long)s->reads_lease, (unsigned long long)s->reads_quorum,
+               (unsigned long long)s->elections);
+    buf_printf(out,
+               "replies_not_done:%llu\r\nreplies_unknown:%llu\r\nrefused_full:%llu\r\nbad_frames:%"
+               "llu\r\nfetches_served:%llu\r\nsnapshots_sent:%llu\r\nsnapshots_taken:%llu\r\nreads_"
+               "stale:%llu\r\nrefused_memory:%llu\r\n",
+               (unsigned long long)s->not_done, (unsigned long long)s->unknown,
+               (unsigned long long)s->refused_full, (unsigned long long)s->bad_frames,
+               (unsigned long long)s->learned, (unsigned long long)s->snapshots_sent,
+               (unsigned long long)s->snapshots_taken, (unsigned long long)s->reads_stale,
+               (unsigned long long)s->refused_memory);
+    buf_printf(out,
+               "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\nexpired_keys:%llu\r\n"
+               "total_error_replies:%llu\r\ntotal_net_output_bytes:%llu\r\n",
+               (unsigned long long)s->keys_found, (unsigned long long)s->keys_absent,
+               (unsigned long long)s->expired, (unsigned long long)n->usage.errors,
+               (unsigned long long)s->net_out);
+    buf_printf(out, "expiry_prefetches:%llu\r\n", (unsigned long long)s->expiry_prefetches);
+    static const char *const denied[] = {"", "cmd", "db", "key", "channel", "auth"};
+    for (int i = DENIED_COMMAND; i <= DENIED_AUTH; i++)
+        buf_printf(out, "acl_access_denied_%s:%llu\r\n", denied[i],
+                   (unsigned long long)s->denied[i]);
+    const struct post *post = n->post;
+    buf_printf(out,
+               "pubsub_channels:%u\r\npubsub_patterns:%u\r\npubsubshard_channels:%u\r\npubsub_"
+               "dropped:%llu\r\n",
+               post->used[TOPIC_CHANNEL], post->used[TOPIC_PATTERN], post->used[TOPIC_SHARD],
+               (unsigned long long)post->dropped);
+    buf_append_bytes(out, BYTES("evicted_keys:0\r\nevicted_clients:0\r\n"
+                                "latest_fork_usec:0\r\ntotal_forks:0\r\n"
+                                "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
+    buf_printf(out,
+               "transactions_over_groups:%llu\r\ntransactions_retried:%llu\r\ntransactions_aborted:"
+               "%llu\r\n",
+               (unsigned long long)s->txn_committed, (unsigned long long)s->txn_retried,
+               (unsigned long long)s->txn_aborted);
+    buf_printf(out, "transactions_stalled:%llu\r\ntransactions_readers_aborted:%llu\r\n",
+               (unsigned long long)s->txn_stalled, (unsigned long long)s->txn_readers_aborted);
+    const struct containment *containment = n->config.containment;
+    buf_printf(out, "internal_errors:%llu\r\n",
+               containment ? (unsigned long long)containment->failures : 0);
+    info_overload(n, out);
+}
+
+static long long staleness_ms(struct group *g)
+{
+    uint64_t ns = group_staleness(g);
+    return ns == UINT64_MAX ? -1 : (long long)(ns / MS);
+}
+
+static void info_replication(struct node *n, struct buf *out)
+{
+    uint32_t leads = 0, here = 0, followers = 0, doubted = 0, lone = 0;
+    uint64_t follower_bits = 0, offset = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        here += g->px != NULL;
+        leads += g->leading;
+        doubted += g->doubt != GROUP_SURE;
+        lone += g->doubt && g->lone;
+        offset += g->leading ? paxos_chosen(g->px) : 0;
+        for (int m = 0; m < g->config.count && g->leading; m++)
+            if (ring_node_heard(n, g->config.member[m].node))
+                follower_bits |= 1ull << g->config.member[m].node;
+    }
+    follower_bits &= ~(1ull << n->identity.node);
+    followers = (uint32_t)__builtin_popcountll(follower_bits);
+    buf_printf(out,
+               "role:master\r\nconnected_slaves:%u\r\nmaster_replid:%s\r\nmaster_repl_offset:%"
+               "llu\r\ngroups_here:%u\r\n"
+               "groups_led:%u\r\nreplicas_wanted:%u\r\n",
+               followers, n->run_id, (unsigned long long)offset, here, leads, n->ring.replicas);
+    buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", doubted, lone);
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        if (g->px && g->shard)
+            buf_printf(out,
+                       "group%u:slots=%u-%u,leader=%u,chosen=%llu,flushed=%llu,lag_ms=%lld\r\n",
+                       g->id, g->slot_lo, g->slot_hi - 1, group_leader_node(g),
+                       (unsigned long long)paxos_chosen(g->px),
+                       (unsigned long long)g->shard->flushed, staleness_ms(g));
+    }
+}
+
+static void info_cpu(struct node *n, struct buf *out)
+{
+    struct rusage u;
+    (void)n;
+    if (getrusage(RUSAGE_SELF, &u)) return;
+    buf_printf(out, "used_cpu_sys:%ld.%06ld\r\nused_cpu_user:%ld.%06ld\r\n",
+               (long)u.ru_stime.tv_sec, (long)u.ru_stime.tv_usec, (long)u.ru_utime.tv_sec,
+               (long)u.ru_utime.tv_usec);
+}
+
+static void info_cluster(struct node *n, struct buf *out)
+{
+    uint32_t nodes = 0, groups = 0, silent = 0;
+    for (uint16_t i = 1; i <= n->node_max; i++)
+        if (ring_shows(n, i)) nodes++, silent += !ring_node_heard(n, i);
+    for (uint32_t i = 0; i < n->group_count; i++)
+        groups += n->group[i]->row.state == RING_GROUP_SERVING;
+    buf_printf(out,
+               "cluster_enabled:%d\r\ncluster_nodes:%u\r\ncluster_groups:%u\r\n"
+               "cluster_map_epoch:%llu\r\n",
+               ring_is_cluster(n), nodes, groups, (unsigned long long)n->ring.epoch);
+    buf_printf(out, "cluster_nodes_silent:%u\r\ncluster_groups_without_leader:%u\r\n", silent,
+               cluster_leaderless(n));
+}
+
+static void info_keyspace(struct node *n, struct buf *out)
+{
+    int64_t keys[KEYS_DATABASES] = {0};
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct shard *s = n->group[i]->shard;
+        for (uint8_t db = 0; s && db < s->tally.dbs; db++) keys[db] += s->tally.db[db].keys;
+    }
+    for (int db = 0; db < KEYS_DATABASES; db++)
+        if (keys[db])
+            buf_printf(out, "db%d:keys=%lld,expires=%.0f,avg_ttl=%.0f\r\n", db, (long long)keys[db],
+                       census_of(n, db)->share * (double)keys[db], census_of(n, db)->ttl_ms);
+}
+
+/* For snapshots: attempts at cuts that this node coordinated; how long groups that it leads were
+ * held for one; states of replicas that it keeps. */
+static void info_snapshots(struct node *n, struct buf *out)
+{
+    const struct node_stats *s = &n->stats;
+    buf_printf(
+        out,
+        "snapshot_cuts_made:%llu\r\nsnapshot_cuts_void:%llu\r\nsnapshot_hold_last_us:%llu\r\n"
+        "snapshot_hold_max_us:%llu\r\nsnapshot_states_kept:%u\r\n",
+        (unsigned long long)s->cuts_made, (unsigned long long)s->cuts_void,
+        (unsigned long long)(s->hold_last_ns / 1000), (unsigned long long)(s->hold_max_ns / 1000),
+        n->pins);
+}
+
+static unsigned long long ppm(uint64_t used, uint64_t limit)
+{
+    return used >= limit ? 1000000 : (unsigned long long)((double)used / (double)limit * 1e6);
+}
+
+/* The counters that can run out (docs/LIMITS.md), each for the group that has used most. Object ids
+ * are known only for the groups that have a replica on this node. */
+static void info_limits(struct node *n, struct buf *out)
+{
+    uint64_t replica_ids = 0, object_ids = 0;
+    uint32_t replica_group = 0, object_group = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (g->row.state != RING_GROUP_SERVING) continue;
+        if (g->row.config.next_replica > replica_ids)
+            replica_ids = g->row.config.next_replica, replica_group = i;
+        if (g->shard && g->shard->objid_base + g->shard->applied > object_ids)
+            object_ids = g->shard->objid_base + g->shard->applied, object_group = i;
+    }
+    buf_printf(out, "replica_ids_used_ppm:%llu\r\nreplica_ids_group:%u\r\n",
+               ppm(replica_ids, RING_REPLICA_ID_END), replica_group);
+    buf_printf(out, "object_ids_used_ppm:%llu\r\nobject_ids_group:%u\r\n",
+               ppm(object_ids, SHARD_OBJID_POSITION_MAX), object_group);
+    buf_printf(out, "user_ids_used_ppm:%llu\r\n", ppm(n->access.users->last_id, USERS_ID_MAX));
+}
+
+/* Attempts of jobs' tasks, and what maps have given, on this node. */
+static void info_jobs(struct node *n, struct buf *out)
+{
+    struct tasks_load load = tasks_load(n);
+    buf_printf(out,
+               "job_tasks_at_once:%u\r\njob_tasks_running:%u\r\njob_tasks_waiting:%u\r\n"
+               "job_output_bytes:%llu\r\n",
+               tasks_slots(n), load.running, load.waiting, (unsigned long long)load.output_bytes);
+}
+
+static void turn_put(struct buf *out, const char *name, const struct io_turn *t)
+{
+    buf_printf(out, "turn_%s_us:%llu\r\nturn_%s_cpu_us:%llu\r\nturn_%s_did:%s", name,
+               (unsigned long long)t->ns / 1000, name, (unsigned long long)t->cpu_ns / 1000, name,
+               t->what ? t->what : "");
+    if (t->what && t->group != UINT32_MAX) buf_printf(out, " (group %u)", t->group);
+    buf_append_bytes(out, BYTES("\r\n"));
+}
+
+/* Turns of the node's one thread: while one lasts nobody is answered, other nodes included. */
+static void info_turns(struct node *n, struct buf *out)
+{
+    struct io_turns t;
+    io_turns(n->io, &t);
+    buf_printf(out, "turns_over_10ms:%llu\r\ncommands_on_other_threads:%llu\r\n",
+               (unsigned long long)t.count, (unsigned long long)n->stats.away);
+    turn_put(out, "longest", &t.longest);
+    turn_put(out, "lately", &t.lately);
+}
+
+static const struct {
+    const char *name, *title;
+    info_section *fn;
+} sections[] = {
+    {"server", "Server", info_server},
+    {"clients", "Clients", info_clients},
+    {"memory", "Memory", info_memory},
+    {"persistence", "Persistence", info_persistence},
+    {"stats", "Stats", info_stats},
+    {"replication", "Replication", info_replication},
+    {"cpu", "CPU", info_cpu},
+    {"commandstats", "Commandstats", info_commandstats},
+    {"latencystats", "Latencystats", info_latencystats},
+    {"errorstats", "Errorstats", info_errorstats},
+    {"turns", "Turns", info_turns},
+    {"cluster", "Cluster", info_cluster},
+    {"snapshots", "Snapshots", info_snapshots},
+    {"jobs", "Jobs", info_jobs},
+    {"limits", "Limits", info_limits},
+    {"keyspace", "Keyspace", info_keyspace},
+};
+
+/* As in Redis, what there is for each command is told only who asks for it. */
+static bool section_wanted(const struct cmd_args *a, const char *name)
+{
+    bool usual = strcmp(name, "commandstats") != 0 && strcmp(name, "latencystats") != 0;
+    if (a->count == 1) return usual;
+    for (uint32_t i = 1; i < a->count; i++)
+        if (bytes_equal_nocase(a->v[i], name) || bytes_equal_nocase(a->v[i], "all") ||
+            bytes_equal_nocase(a->v[i], "everything") ||
+            (bytes_equal_nocase(a->v[i], "default") && usual))
+            return true;
+    return false;
+}
+
+void info_put(struct node *n, const struct cmd_args *a, struct buf *text)
+{
+    for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
+        if (!section_wanted(a, sections[i].name)) continue;
+        buf_printf(text, "%s# %s\r\n", text->size ? "\r\n" : "", sections[i].title);
+        sections[i].fn(n, text);
+    }
+}
+
+void info_command(struct client *c, const struct cmd_args *a, struct reply *out)
+{
+    struct buf text = {0};
+    info_put(c->node, a, &text);
+    reply_verbatim(out, buf_bytes(&text));
+    buf_deinit(&text);
+}

@@ -1,0 +1,112 @@
+/* SUBSCRIBE, UNSUBSCRIBE and their like; PUBSUB. `what` of a row is the kind of its topics. */
+#include "node/frontend/server_commands.h"
+#include "redis/command/notify.h"
+
+#define PATTERN_MAX 1024u  /* bytes: each notice is held against each pattern */
+#define NAMES_MAX   10000u /* in one command */
+
+/* name NULL: there was nothing to leave. */
+static void confirm(const struct local *l, struct request *r, const struct bytes *name)
+{
+    struct reply out = {&r->reply, r->version};
+    reply_push(&out, 3);
+    reply_bulk_str(&out, l->cmd->name);
+    name ? reply_bulk(&out, *name) : reply_nil(&out);
+    reply_i64(&out, l->row->what == TOPIC_SHARD ? listener_count(l->c, TOPIC_SHARD)
+                                                : listener_count(l->c, TOPIC_CHANNEL) +
+                                                      listener_count(l->c, TOPIC_PATTERN));
+}
+
+/* No message overtakes it, and CLIENT REPLY does not silence it. */
+static struct request *answer_of(struct local *l)
+{
+    struct request *r = post_answer(l->c, l->cmd);
+    client_answer_at(l->c, l->c->answer_count - 1)->silent = false;
+    l->c->pushes_after = r->seq + 1;
+    return r;
+}
+
+static void subscribe(struct local *l)
+{
+    uint8_t kind = (uint8_t)l->row->what;
+    uint32_t most = kind == TOPIC_PATTERN ? PATTERN_MAX : COMMAND_KEY_MAX;
+    if (!budget_left(l->n)) return reply_error(l->out, TEXT_MEMORY);
+    for (uint32_t i = 1; i < l->a->count; i++)
+        if (l->a->v[i].size > most || i > NAMES_MAX)
+            return reply_errorf(l->out, "ERR '%s' takes %u names at once, of %u bytes each at most",
+                                l->cmd->name, NAMES_MAX, most);
+    struct request *r = answer_of(l);
+    for (uint32_t i = 1; i < l->a->count; i++) {
+        listener_add(l->c, kind, l->a->v[i]);
+        confirm(l, r, &l->a->v[i]);
+    }
+}
+
+static void unsubscribe(struct local *l)
+{
+    uint8_t kind = (uint8_t)l->row->what;
+    struct request *r = answer_of(l);
+    for (uint32_t i = 1; i < l->a->count; i++) {
+        listener_remove(l->c, topic_find(l->n->post, kind, l->a->v[i]));
+        confirm(l, r, &l->a->v[i]);
+    }
+    for (struct topic *t; l->a->count == 1 && (t = listener_first(l->c, kind));) {
+        listener_remove(l->c, t);
+        confirm(l, r, &t->name);
+    }
+    if (!r->reply.size) confirm(l, r, NULL);
+}
+
+/* Clients of a server that redirects ask every node, and add up. */
+static uint32_t subscribers(const struct local *l, const struct topic *t)
+{
+    if (!t || !user_may_listen(l->c->user, t->name, t->kind == TOPIC_PATTERN) ||
+        (l->c->ticket && !events_may_hear(l->c->user, &(struct notice){t->kind, t->name})))
+        return 0;
+    return l->n->config.redirect ? t->here : t->here + t->elsewhere;
+}
+
+/* Of patterns, how many there are. */
+static void topics(struct local *l)
+{
+    const struct list *all = &l->n->post->topics[l->row->what];
+    size_t count = 0, before = l->out->out->size;
+    bool named = l->row->what != TOPIC_PATTERN;
+    struct glob_meter meter = {0};
+    if (l->a->count > 3 || (l->a->count == 3 && l->a->v[2].size > PATTERN_MAX))
+        return reply_errorf(l->out, "ERR one pattern at most, of %u bytes", PATTERN_MAX);
+    for (struct list *at = all->next; at != all; at = at->next) {
+        const struct topic *t = LIST_OF(at, struct topic, link);
+        if (!subscribers(l, t) ||
+            (l->a->count == 3 && !glob_metered(&meter, l->a->v[2], t->name, false)))
+            continue;
+        count++;
+        if (named) reply_bulk(l->out, t->name);
+    }
+    if (meter.exhausted) {
+        l->out->out->size = before;
+        return reply_error(l->out, GLOB_TOO_COSTLY);
+    }
+    size_t head = l->out->out->size;
+    named ? reply_array(l->out, count) : reply_i64(l->out, (int64_t)count);
+    reply_lift(l->out, head, before);
+}
+
+static void numsub(struct local *l)
+{
+    reply_array(l->out, 2 * (size_t)(l->a->count - 2));
+    for (uint32_t i = 2; i < l->a->count; i++) {
+        reply_bulk(l->out, l->a->v[i]);
+        reply_i64(l->out,
+                  subscribers(l, topic_find(l->n->post, (uint8_t)l->row->what, l->a->v[i])));
+    }
+}
+
+const struct local_row pubsub_locals[] = {
+    {"subscribe", subscribe, TOPIC_CHANNEL},      {"psubscribe", subscribe, TOPIC_PATTERN},
+    {"ssubscribe", subscribe, TOPIC_SHARD},       {"unsubscribe", unsubscribe, TOPIC_CHANNEL},
+    {"punsubscribe", unsubscribe, TOPIC_PATTERN}, {"sunsubscribe", unsubscribe, TOPIC_SHARD},
+    {"pubsub|channels", topics, TOPIC_CHANNEL},   {"pubsub|shardchannels", topics, TOPIC_SHARD},
+    {"pubsub|numpat", topics, TOPIC_PATTERN},     {"pubsub|numsub", numsub, TOPIC_CHANNEL},
+    {"pubsub|shardnumsub", numsub, TOPIC_SHARD},  {0},
+};

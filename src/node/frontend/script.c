@@ -1,0 +1,308 @@
+/* EVALSHA and FCALL, at the node that a client is connected to: the command that travels carries
+ * the code (redis/command/script.h). What is not known here is asked of group 0, which has all that was
+ * loaded; meanwhile the client's command stays unread, and comes again (client.c).
+ *
+ * A body never changes, so one that is known is used. Libraries do change: what this node knows of
+ * them is used for FRESH after it was asked for, and no longer; and never if a client of this node
+ * has changed something since. That a function is not there is only said after asking. */
+#include "node/frontend/frontend.h"
+#include "base/mem.h"
+#include "base/sha1.h"
+#include "redis/command/script.h"
+
+#include <stdlib.h>
+
+#define FRESH      (1000 * MS)
+#define ASK_WITHIN (5000 * MS)
+
+#define SCRIPT_LOG_BURST    100 /* lines of all scripts at once, and then one line per interval */
+#define SCRIPT_LOG_INTERVAL (100 * MS)
+#define SCRIPT_LOG_BYTES    400 /* of quoted text; the whole line must fit node_log's buffer */
+
+struct script_name {
+    struct bytes function, code;
+    uint8_t flags;
+};
+
+/* ---- life ---- */
+
+static uint64_t now_ns(void *ctx)
+{
+    return io_now(((struct node *)ctx)->io);
+}
+
+/* Writes a line of redis.log(). The text is a client's, so it is marked and quoted: it can neither
+ * end the quotation nor pass for a message of the node. */
+static void log_line(void *ctx, enum script_log level, struct bytes text)
+{
+    struct node *n = ctx;
+    struct rate_limit *rate = &n->scripts.log_rate;
+    struct buf line = {0};
+    size_t shown = 0;
+    if (level < SCRIPT_LOG_NOTICE) return;
+    if (!rate_limit_admit(rate, n->now, SCRIPT_LOG_INTERVAL, SCRIPT_LOG_BURST)) return;
+    buf_u8(&line, '"');
+    for (; shown < text.size && line.size < SCRIPT_LOG_BYTES; shown++) {
+        uint8_t b = text.data[shown];
+        if (b < ' ' || b > '~' || b == '"' || b == '\\')
+            buf_printf(&line, "\\x%02x", b);
+        else
+            buf_u8(&line, b);
+    }
+    buf_append_bytes(&line, shown < text.size ? BYTES("\" (truncated)") : BYTES("\""));
+    if (rate->dropped)
+        buf_printf(&line, " (%llu earlier lines dropped)", (unsigned long long)rate->dropped);
+    rate->dropped = 0;
+    node_log(n, level == SCRIPT_LOG_WARNING ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+             "script output: %.*s", (int)line.size, (const char *)line.data);
+    buf_deinit(&line);
+}
+
+void script_init(struct node *n)
+{
+    struct script_host host = {now_ns, log_line, n, .disabled = n->config.scripting_disabled};
+    n->scripts.engine = script_engine_new(&host);
+}
+
+void script_deinit(struct node *n)
+{
+    struct scripts *s = &n->scripts;
+    script_engine_free(s->engine);
+    buf_deinit(&s->rows), buf_deinit(&s->text);
+    mem_free(s->name);
+}
+
+/* ---- stalling ---- */
+
+static void stall(struct client *c)
+{
+    c->stalled = true;
+    c->script_asked = c->script_failed = false;
+    if (!c->stalled_since) c->stalled_since = c->node->now;
+}
+
+static void unstall(struct client *c, bool failed)
+{
+    c->stalled = false;
+    c->script_asked = true;
+    c->script_failed = failed;
+    client_pause(c);
+}
+
+/* Its question may be under way. */
+void script_client_gone(struct client *c)
+{
+    struct node *n = c->node;
+    if (!c->stalled) return;
+    for (struct list *l = n->requests.next; l != &n->requests; l = l->next) {
+        struct request *r = LIST_OF(l, struct request, all);
+        if (r->done && r->done_ctx == c) r->done = NULL;
+    }
+}
+
+static void ask(struct node *n, const char *name, struct bytes arg, call_done *done, void *ctx)
+{
+    call_group(n, 0, &(struct call){name, &arg, 1, done, ctx, NULL, NULL, ASK_WITHIN});
+}
+
+/* ---- libraries ---- */
+
+static int by_function(const void *a, const void *b)
+{
+    const struct script_name *x = a, *y = b;
+    return bytes_compare_nocase(x->function, y->function);
+}
+
+static void index_library(struct scripts *s, const struct script_library *l, uint32_t *capacity)
+{
+    struct script_function f;
+    struct reader functions = reader_of(l->functions);
+    for (uint64_t n = reader_varint(&functions); n; n--) {
+        if (!script_function_get(&functions, &f)) return;
+        if (s->names == *capacity) {
+            *capacity = 2 * *capacity + 16;
+            s->name = mem_realloc(s->name, *capacity * sizeof *s->name);
+        }
+        s->name[s->names++] = (struct script_name){f.name, l->code, f.flags};
+    }
+}
+
+/* Makes the table of all functions anew, from the rows. */
+static void index_rows(struct scripts *s)
+{
+    struct reader r = reader_of(buf_bytes(&s->rows));
+    struct script_library l;
+    uint32_t capacity = 0;
+    mem_free(s->name);
+    s->name = NULL;
+    s->names = 0;
+    while (reader_left(&r) && script_library_get(reader_blob(&r), &l))
+        index_library(s, &l, &capacity);
+    if (s->names) qsort(s->name, s->names, sizeof *s->name, by_function);
+}
+
+/* Whatever its case, as in Redis. A library may have two that differ in nothing else: then the very
+ * one. */
+static const struct script_name *function_named(const struct scripts *s, struct bytes name)
+{
+    const struct script_name key = {.function = name}, *found = NULL;
+    uint32_t lo = 0, hi = s->names;
+    while (lo < hi) {
+        uint32_t mid = lo + (hi - lo) / 2;
+        if (by_function(&s->name[mid], &key) < 0)
+            lo = mid + 1;
+        else
+            hi = mid;
+    }
+    for (; lo < s->names && by_function(&s->name[lo], &key) == 0; lo++)
+        if (!found || bytes_equal(s->name[lo].function, name)) found = &s->name[lo];
+    return found;
+}
+
+static void functions_came(void *ctx, struct outcome got)
+{
+    struct node *n = ctx;
+    struct scripts *s = &n->scripts;
+    bool good = got.status == OUTCOME_DONE;
+    if (got.type == OUTCOME_STRING) {
+        struct reader r = reader_of(got.bytes);
+        s->version = reader_u64(&r);
+        buf_clear(&s->rows);
+        buf_append_bytes(&s->rows, reader_take(&r, reader_left(&r)));
+        index_rows(s);
+    }
+    *(good ? &s->asked_at : &s->failed_at) = s->asking_at;
+    s->asking_at = 0;
+    for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
+        struct client *c = LIST_OF(l, struct client, link);
+        if (c->stalled && c->stalled_for_functions) unstall(c, !good);
+    }
+}
+
+static void ask_for_functions(struct node *n)
+{
+    struct scripts *s = &n->scripts;
+    struct buf version = {0};
+    if (s->asking_at) return;
+    s->asking_at = n->now;
+    buf_u64(&version, s->asked_at ? s->version : UINT64_MAX);
+    ask(n, "synod|functions", buf_bytes(&version), functions_came, n);
+    buf_deinit(&version);
+}
+
+/* ---- resolving ---- */
+
+static enum script_resolved resolve_function(struct client *c, struct bytes *name)
+{
+    struct node *n = c->node;
+    struct scripts *s = &n->scripts;
+    const struct script_name *found = function_named(s, *name);
+    bool changed = s->asked_at <= s->changed_at;
+    bool fresh = s->asked_at && !changed && n->now < s->asked_at + FRESH;
+    bool asked_for_it = c->stalled_since && !changed && s->asked_at >= c->stalled_since;
+    if (c->script_failed) return SCRIPT_ANSWERED;
+    if (!asked_for_it && !(fresh && found)) {
+        stall(c);
+        c->stalled_for_functions = true;
+        ask_for_functions(n);
+        return SCRIPT_STALL;
+    }
+    if (!found) {
+        /* The leader runs the text after a line feed as the library's code (redis/command/script.h), so
+         * none may come from the client. Without one it answers "Function not found". */
+        const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
+        if (line_feed) name->size = (size_t)(line_feed - name->data);
+        return SCRIPT_GO;
+    }
+    buf_clear(&s->text);
+    script_put_function(&s->text, found->function, found->code);
+    *name = buf_bytes(&s->text);
+    return SCRIPT_GO;
+}
+
+static void body_came(void *ctx, struct outcome got)
+{
+    struct client *c = ctx;
+    if (got.type == OUTCOME_STRING) script_engine_keep(c->node->scripts.engine, got.bytes);
+    unstall(c, got.status != OUTCOME_DONE);
+}
+
+static void ask_for_body(struct client *c, struct bytes sha)
+{
+    char lower[SHA1_HEX];
+    for (size_t i = 0; i < sizeof lower; i++) {
+        uint8_t d = sha.data[i];
+        lower[i] = (char)(d >= 'A' && d <= 'F' ? d + 32 : d);
+    }
+    stall(c);
+    c->stalled_for_functions = false;
+    ask(c->node, "synod|script", bytes_of(lower, sizeof lower), body_came, c);
+}
+
+static enum script_resolved resolve_sha(struct client *c, struct bytes *name, struct bytes *sha)
+{
+    struct bytes body;
+    if (script_engine_body(c->node->scripts.engine, *sha, &body)) {
+        *name = name->size == strlen("evalsha") ? BYTES("EVAL") : BYTES("EVAL_RO");
+        *sha = body;
+        return SCRIPT_GO;
+    }
+    if (c->script_failed) return SCRIPT_ANSWERED;
+    if (c->script_asked || sha->size != SHA1_HEX) return SCRIPT_GO; /* which says NOSCRIPT */
+    ask_for_body(c, *sha);
+    return SCRIPT_STALL;
+}
+
+/* SCRIPT EXISTS: what this node has met is known, too. */
+static void mark_known(struct node *n, struct cmd_args *a)
+{
+    struct bytes body;
+    for (uint32_t i = 2; i < a->count; i++) {
+        if (script_engine_body(n->scripts.engine, a->v[i], &body))
+            a->v[i] = BYTES("+");
+        else if (a->v[i].size != SHA1_HEX)
+            a->v[i] = BYTES("-");
+    }
+}
+
+bool script_may_write(struct node *n, const struct command *cmd, const struct cmd_args *a)
+{
+    struct script_head head = {.flags = SCRIPT_NO_WRITES};
+    struct buf error = {0};
+    struct bytes body = a->v[1];
+    if (cmd->kind == CMD_IS_FCALL) {
+        const struct script_name *found = function_named(&n->scripts, body);
+        if (found) head.flags = found->flags;
+    } else if (cmd->kind == CMD_IS_EVAL || script_engine_body(n->scripts.engine, a->v[1], &body)) {
+        (void)script_head_of_script(body, &head, &error);
+    }
+    buf_deinit(&error);
+    return !(head.flags & SCRIPT_NO_WRITES);
+}
+
+enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
+{
+    struct node *n = c->node;
+    enum script_resolved resolved = SCRIPT_GO;
+    if (cmd->flags & CMD_LIBRARY) n->scripts.changed_at = n->now;
+    switch (cmd->kind) {
+    case CMD_IS_EVAL: script_engine_keep(n->scripts.engine, a->v[1]); break;
+    case CMD_IS_EVALSHA: resolved = resolve_sha(c, &a->v[0], &a->v[1]); break;
+    case CMD_IS_FCALL: resolved = resolve_function(c, &a->v[1]); break;
+    case CMD_IS_RESTORE: resolved = restore_resolve(c, &a->v[3]); break;
+    case CMD_IS_SCRIPT_EXISTS: mark_known(n, a); break;
+    case CMD_IS_SCRIPT_FLUSH: script_engine_forget(n->scripts.engine); break;
+    default: return SCRIPT_GO;
+    }
+    if (resolved == SCRIPT_ANSWERED)
+        c->closing = true; /* group 0 is down: see client.c, hangs_up */
+    if (resolved != SCRIPT_STALL) script_settled(c);
+    return resolved;
+}
+
+void script_settled(struct client *c)
+{
+    c->stalled_since = 0;
+    c->script_asked = c->script_failed = false;
+    restore_client_gone(c);
+}

@@ -1,0 +1,629 @@
+/* Commands that a node answers by itself: the connection, the server, its settings. Found by full
+ * name in a table of functions; the larger families have files of their own (info.c, cluster_command.c,
+ * status.c). */
+#include "node/frontend/server_commands.h"
+#include "node/frontend/frontend.h"
+#include "base/assert.h"
+#include "base/mem.h"
+#include "redis/command/command.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+/* ---- connection ---- */
+
+static void pong_as_message(struct local *l)
+{
+    reply_array(l->out, 2);
+    reply_bulk_str(l->out, "pong");
+    reply_bulk(l->out, l->a->count == 2 ? l->a->v[1] : BYTES(""));
+}
+
+/* Whoever waits for PONG sends commands next. */
+static void local_ping(struct local *l)
+{
+    if (!l->n->taking_part)
+        reply_error(l->out, TEXT_NOT_JOINED);
+    else if (l->a->count > 2)
+        reply_error(l->out, "ERR wrong number of arguments for 'ping' command");
+    else if (l->c->listener && l->c->version == 2)
+        pong_as_message(l);
+    else if (l->a->count == 2)
+        reply_bulk(l->out, l->a->v[1]);
+    else
+        reply_simple(l->out, "PONG");
+}
+
+static void local_echo(struct local *l)
+{
+    reply_bulk(l->out, l->a->v[1]);
+}
+
+static void local_quit(struct local *l)
+{
+    reply_ok(l->out);
+    l->c->closing = true;
+}
+
+static void local_ok(struct local *l)
+{
+    reply_ok(l->out);
+}
+
+static void local_reset(struct local *l)
+{
+    struct client *c = l->c;
+    c->version = l->out->version = 2;
+    c->db = 0;
+    c->reply_mode = CLIENT_REPLY_ON;
+    c->name[0] = 0;
+    auth_begin(c);
+    list_remove(&c->monitor);
+    c->readonly = c->no_evict = c->no_touch = false;
+    c->moves = CLIENT_STAYS;
+    multi_free(c);
+    listener_free(c);
+    track_end(c);
+    session_free(c);
+    reply_simple(l->out, "RESET");
+}
+
+static void local_begin(struct local *l)
+{
+    session_begin(l->c, l->a, l->out);
+}
+
+static void local_commit(struct local *l)
+{
+    session_commit(l->c, l->cmd, l->a, (struct bytes){0}, l->out);
+}
+
+static void local_rollback(struct local *l)
+{
+    session_rollback(l->c, l->a, l->out);
+}
+
+static void local_savepoint(struct local *l)
+{
+    session_savepoint(l->c, l->a, l->out);
+}
+
+static void local_multi(struct local *l)
+{
+    multi_begin(l->c, l->out);
+}
+
+static void local_exec(struct local *l)
+{
+    multi_end_exec(l->c, false, (struct bytes){0}, l->out);
+}
+
+static void local_idempotent(struct local *l)
+{
+    once_ask(l->c, l->a, l->out);
+}
+
+static void local_discard(struct local *l)
+{
+    multi_discard(l->c, l->out);
+}
+
+static void local_watch(struct local *l)
+{
+    multi_watch_keys(l->c, l->a, l->out);
+}
+
+static void local_unwatch(struct local *l)
+{
+    multi_unwatch(l->c, l->out);
+}
+
+static void local_select(struct local *l)
+{
+    int64_t db = database_named(l->a);
+    if (!client_may_select(l->c, db, l->out)) return;
+    l->c->db = (uint8_t)db;
+    reply_ok(l->out);
+}
+
+static void local_swapdb(struct local *l)
+{
+    reply_error(l->out,
+                "ERR SWAPDB is not supported: a key is stored with the number of its database, so "
+                "all would have to be written again, in all groups at one moment");
+}
+
+static void local_auth(struct local *l)
+{
+    if (l->a->count > 3)
+        reply_error(l->out, ERR_SYNTAX);
+    else if (l->a->count == 2 && l->n->access.users->user[0]->nopass)
+        reply_error(l->out, "ERR AUTH <password> called without any password configured for the "
+                            "default user. Are you sure your configuration is correct?");
+    else if (auth_check(l->c, l->a->count == 3 ? l->a->v[1] : BYTES("default"),
+                        l->a->v[l->a->count - 1], l->out))
+        reply_ok(l->out);
+}
+
+static void local_hello(struct local *l)
+{
+    struct client *c = l->c;
+    uint8_t version = c->version;
+    struct bytes name = {0};
+    uint32_t i = 1, auth = 0;
+    int64_t v;
+
+    if (l->a->count > 1) {
+        if (!bytes_to_i64(l->a->v[1], &v)) {
+            reply_error(l->out, "ERR Protocol version is not an integer or out of range");
+            return;
+        }
+        if (v != 2 && v != 3) {
+            reply_error(l->out, "NOPROTO unsupported protocol version");
+            return;
+        }
+        version = (uint8_t)v;
+        i = 2;
+    }
+    for (; i < l->a->count; i++) {
+        if (arg_is(l, i, "setname") && i + 1 < l->a->count) {
+            name = l->a->v[++i];
+        } else if (arg_is(l, i, "auth") && i + 2 < l->a->count) {
+            auth = i;
+            i += 2;
+        } else {
+            reply_errorf(l->out, "ERR Syntax error in HELLO option '%.*s'",
+                         (int)(l->a->v[i].size < 64 ? l->a->v[i].size : 64),
+                         (const char *)l->a->v[i].data);
+            return;
+        }
+    }
+    if (auth && !auth_check(c, l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
+    if (c->stranger) {
+        reply_error(l->out, "NOAUTH HELLO must be called with the client already authenticated, or "
+                            "with AUTH <user> <pass> behind its version");
+        return;
+    }
+    if (name.size >= sizeof c->name || !word_is_plain(name)) {
+        reply_error(l->out,
+                    "ERR Client names cannot contain spaces, newlines or special characters.");
+        return;
+    }
+    if (name.size) copy_word(c->name, sizeof c->name, name);
+    c->version = l->out->version = version;
+    c->pushes_after = c->answer_seq + c->answer_count + 1; /* they are of that version */
+    reply_map(l->out, 7);
+    reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
+    reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, "7.2.0");
+    reply_bulk_str(l->out, "proto"), reply_i64(l->out, version);
+    reply_bulk_str(l->out, "id"), reply_i64(l->out, (int64_t)c->id);
+    reply_bulk_str(l->out, "mode"),
+        reply_bulk_str(l->out, ring_is_cluster(l->n) ? "cluster" : "standalone");
+    reply_bulk_str(l->out, "role"), reply_bulk_str(l->out, "master");
+    reply_bulk_str(l->out, "modules"), reply_array(l->out, 0);
+}
+
+#define LAG_MAX_MS 1000
+
+/* READONLY [MAXLAG ms]: reads may be answered by this node's replicas, that much staler than their
+ * leaders at most. */
+static void local_readonly(struct local *l)
+{
+    int64_t ms = LAG_MAX_MS;
+    bool told = l->a->count == 3 && arg_is(l, 1, "maxlag") && bytes_to_i64(l->a->v[2], &ms);
+    if (l->a->count != 1 && !told) {
+        reply_error(l->out, ERR_SYNTAX);
+    } else if (ms < 0 || ms > 3600000) {
+        reply_error(l->out, "ERR MAXLAG is 0 to 3600000 milliseconds; a replica is told how far "
+                            "its leader is twice a "
+                            "second, so less than 600 mostly reads at the leader");
+    } else {
+        client_reads_only(l->c);
+        l->c->lag_max_ms = (uint32_t)ms;
+        reply_ok(l->out);
+    }
+}
+
+static void local_readwrite(struct local *l)
+{
+    l->c->readonly = false;
+    reply_ok(l->out);
+}
+
+/* ---- server ---- */
+
+static void local_command_family(struct local *l)
+{
+    command_command(l->a, l->out);
+}
+
+static void local_help(struct local *l)
+{
+    command_help(l->cmd->parent, l->out);
+}
+
+static void local_info(struct local *l)
+{
+    info_command(l->c, l->a, l->out);
+}
+
+static void local_time(struct local *l)
+{
+    int64_t ms = l->n->wall_ms; /* by which keys expire */
+    reply_array(l->out, 2);
+    reply_bulk_i64(l->out, ms / 1000);
+    reply_bulk_i64(l->out, ms % 1000 * 1000);
+}
+
+/* Who is told OK goes on to copy a file. */
+static void local_save(struct local *l)
+{
+    reply_error(l->out,
+                "ERR all that was acknowledged is on disk; for a dump run `synod export FILE.rdb`");
+}
+
+static void local_lastsave(struct local *l)
+{
+    reply_i64(l->out, l->n->wall_ms / 1000); /* what is acknowledged is on disk already */
+}
+
+static void local_lolwut(struct local *l)
+{
+    reply_verbatim(
+        l->out,
+        BYTES(
+            "  o---o\n   \\ /   synod: three who met and agreed\n    o\n\nsynod ver. " SYNOD_VERSION
+            "\n"));
+}
+
+static void local_role(struct local *l)
+{
+    reply_array(l->out, 3);
+    reply_bulk_str(l->out, "master");
+    reply_i64(l->out, 0);
+    reply_array(l->out, 0);
+}
+
+/* SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]. One that works answers nothing: the connection
+ * ends. */
+static void local_shutdown(struct local *l)
+{
+    static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
+    enum { NOSAVE = 1, SAVE = 2, ABORT = 16 };
+    unsigned said = 0;
+    for (uint32_t i = 1; i < l->a->count; i++) {
+        unsigned word = 0;
+        while (word < 5 && !arg_is(l, i, words[word])) word++;
+        said |= 1u << word; /* none of them: a bit of its own */
+    }
+    bool both = said & NOSAVE && said & SAVE;
+    if (said > ABORT || both) {
+        reply_error(l->out, ERR_SYNTAX);
+    } else if (said == ABORT) {
+        reply_error(l->out, l->n->shutdown_asked ? "ERR the shutdown has begun, and goes on"
+                                                 : "ERR No shutdown in progress.");
+    } else {
+        l->n->shutdown_asked = true;
+        l->c->closing = true;
+    }
+}
+
+static void local_debug_digest(struct local *l)
+{
+    uint64_t sum = 0, position, digest, keys;
+    for (uint32_t i = 0; i < l->n->group_count; i++)
+        if (node_digest(l->n, i, &position, &digest, &keys)) sum += digest;
+    char text[41];
+    snprintf(text, sizeof text, "%016llx", (unsigned long long)sum);
+    reply_simple(l->out, text);
+}
+
+static void local_debug_protocol(struct local *l)
+{
+    reply_sample(l->out, l->a->v[2], true);
+}
+
+static void local_debug_sleep(struct local *l)
+{
+    long double seconds;
+    if (!bytes_to_double(l->a->v[2], &seconds) || seconds < 0 || seconds > 3600) {
+        reply_error(l->out, ERR_NOT_FLOAT);
+        return;
+    }
+    request_sleep(l->c, l->cmd, l->a, (uint64_t)(seconds * 1e9L));
+}
+
+static void local_wait(struct local *l)
+{
+    int64_t replicas, timeout;
+    if (!bytes_to_i64(l->a->v[1], &replicas) || !bytes_to_i64(l->a->v[2], &timeout)) {
+        reply_error(l->out, ERR_NOT_INTEGER);
+    } else if (timeout < 0) {
+        reply_error(l->out, "ERR timeout is negative");
+    } else {
+        (void)request_wait_replicas(l->c, l->cmd, l->a, (uint64_t)timeout);
+    }
+}
+
+/* WAITAOF numlocal numreplicas timeout: what is acknowledged is on this leader's disk. */
+static void local_waitaof(struct local *l)
+{
+    int64_t disks, timeout, ignored;
+    struct bytes v[] = {BYTES("WAIT"), l->a->v[2], l->a->v[3]};
+    if (!bytes_to_i64(l->a->v[1], &disks) || !bytes_to_i64(v[1], &ignored) ||
+        !bytes_to_i64(v[2], &timeout)) {
+        reply_error(l->out, ERR_NOT_INTEGER);
+    } else if (disks < 0 || disks > 1) {
+        reply_error(l->out, "ERR value is out of range, value must between 0 and 1");
+    } else if (timeout < 0) {
+        reply_error(l->out, "ERR timeout is negative");
+    } else {
+        request_wait_replicas(l->c, command_named("wait"), &(struct cmd_args){v, 3},
+                              (uint64_t)timeout)
+            ->wait_disks = true;
+    }
+}
+
+static void local_spread(struct local *l)
+{
+    request_spread(l->c, l->cmd, l->a);
+}
+
+static void local_trace(struct local *l)
+{
+    request_trace(l->c, l->a, l->out);
+}
+
+static void local_synod_status(struct local *l)
+{
+    struct buf text = {0};
+    status_json(l->n, &text);
+    reply_bulk(l->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static void local_synod_digest(struct local *l)
+{
+    struct buf text = {0};
+    int64_t group = UINT32_MAX;
+    if (l->a->count > 3 || (l->a->count == 3 && (!bytes_to_i64(l->a->v[2], &group) || group < 0 ||
+                                                 group >= l->n->group_count))) {
+        reply_error(l->out,
+                    "ERR syntax: SYNOD DIGEST [group]; `synod group list` shows the groups");
+        return;
+    }
+    status_digest(l->n, (uint32_t)group, &text);
+    reply_bulk(l->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static void local_synod_rebuild(struct local *l)
+{
+    int64_t id;
+    struct group *g =
+        bytes_to_i64(l->a->v[2], &id) && id >= 0 && id < l->n->group_count ? l->n->group[id] : NULL;
+    if (!g || !g->px || l->n->identity.witness) {
+        reply_error(l->out, "ERR this node has no data of that group; `synod group list` shows who "
+                            "has");
+        return;
+    }
+    group_rebuild(g, "an operator asked for it");
+    reply_ok(l->out);
+}
+
+static void local_synod_hot(struct local *l)
+{
+    const struct usage *u = &l->n->usage;
+    size_t count = 0, before = l->out->out->size;
+    sample_cool(l->n);
+    for (const struct hot_key *k = u->hot; k < u->hot + sizeof u->hot / sizeof *k; k++) {
+        struct bytes name = bytes_of(k->name, k->size);
+        if (k->weight < 2 || !user_may_read(l->c->user, k->db, name)) continue;
+        count++;
+        reply_array(l->out, 3);
+        reply_bulk(l->out, name), reply_i64(l->out, k->db),
+            reply_i64(l->out, (int64_t)k->weight * SAMPLE_EVERY);
+    }
+    size_t head = l->out->out->size;
+    reply_array(l->out, count);
+    reply_lift(l->out, head, before);
+}
+
+static void local_synod_plan(struct local *l)
+{
+    struct buf text = {0};
+    driver_plan(l->n, &text);
+    reply_bulk(l->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+/* ---- counts ---- */
+
+static void local_config_resetstat(struct local *l)
+{
+    l->n->stats = (struct node_stats){0};
+    usage_clear(l->n);
+    io_turns_forget(l->n->io);
+    reply_ok(l->out);
+}
+
+/* ---- LATENCY, MEMORY, SLOWLOG ---- */
+
+static void local_empty_array(struct local *l)
+{
+    reply_array(l->out, 0);
+}
+
+static void local_zero(struct local *l)
+{
+    reply_i64(l->out, 0);
+}
+
+static void local_latency_histogram(struct local *l)
+{
+    usage_histograms(l->n, l->a, l->out);
+}
+
+static void local_latency_doctor(struct local *l)
+{
+    reply_verbatim(l->out, BYTES("See SLOWLOG GET, INFO (log_write_*) and `synod status`: synod "
+                                 "keeps no latency events of its own.\n"));
+}
+
+static void local_memory_doctor(struct local *l)
+{
+    reply_verbatim(l->out,
+                   BYTES("Memory is bounded by the node's settings; INFO memory has the parts.\n"));
+}
+
+static void local_memory_stats(struct local *l)
+{
+    size_t recent = 0;
+    for (uint32_t i = 0; i < l->n->group_count; i++)
+        if (l->n->group[i]->shard) recent += space_memory(l->n->group[i]->shard->space);
+    reply_map(l->out, 2);
+    reply_bulk_str(l->out, "recent.bytes"), reply_i64(l->out, (int64_t)recent);
+    reply_bulk_str(l->out, "recent.limit"), reply_i64(l->out, (int64_t)l->n->config.memory_bytes);
+}
+
+static void local_slowlog_get(struct local *l)
+{
+    int64_t want = 10;
+    if (l->a->count > 2 && (!bytes_to_i64(l->a->v[2], &want) || want < -1))
+        reply_error(l->out, "ERR count should be greater than or equal to -1");
+    else
+        usage_slow(l->n, want, l->out);
+}
+
+static void local_txn_list(struct local *l)
+{
+    txn_list(l->n, l->out);
+}
+
+static void local_txn_status(struct local *l)
+{
+    txn_status(l->c, l->cmd, l->a, l->out);
+}
+
+static void local_script_kill(struct local *l)
+{
+    if (txn_kill_scripts(l->n))
+        reply_ok(l->out);
+    else
+        reply_error(l->out, "NOTBUSY No scripts in execution right now.");
+}
+
+static void local_slowlog_len(struct local *l)
+{
+    reply_i64(l->out, (int64_t)usage_slow_entries(l->n));
+}
+
+static void local_slowlog_reset(struct local *l)
+{
+    l->n->slow_count = 0;
+    reply_ok(l->out);
+}
+
+/* ---- dispatch ---- */
+
+static const struct local_row locals[] = {
+    {"ping", local_ping},
+    {"asking", local_ok},
+    {"auth", local_auth},
+    {"begin", local_begin},
+    {"bgrewriteaof", local_ok},
+    {"bgsave", local_save},
+    {"save", local_save},
+    {"commit", local_commit},
+    {"delmatch", local_spread},
+    {"discard", local_discard},
+    {"echo", local_echo},
+    {"exec", local_exec},
+    {"hello", local_hello},
+    {"idempotent", local_idempotent},
+    {"info", local_info},
+    {"lastsave", local_lastsave},
+    {"lolwut", local_lolwut},
+    {"multi", local_multi},
+    {"quit", local_quit},
+    {"readonly", local_readonly},
+    {"readwrite", local_readwrite},
+    {"reset", local_reset},
+    {"role", local_role},
+    {"rollback", local_rollback},
+    {"savepoint", local_savepoint},
+    {"select", local_select},
+    {"shutdown", local_shutdown},
+    {"swapdb", local_swapdb},
+    {"time", local_time},
+    {"trace", local_trace},
+    {"unwatch", local_unwatch},
+    {"wait", local_wait},
+    {"waitaof", local_waitaof},
+    {"watch", local_watch},
+    {"command", local_command_family},
+    {"cluster|saveconfig", local_ok},
+    {"config|resetstat", local_config_resetstat},
+    {"debug|digest", local_debug_digest},
+    {"debug|protocol", local_debug_protocol},
+    {"debug|quicklist-packed-threshold", local_ok},
+    {"debug|loadaof", local_ok},
+    {"debug|reload", local_ok},
+    {"debug|set-active-expire", local_ok},
+    {"debug|set-disable-deny-scripts", local_ok},
+    {"debug|sleep", local_debug_sleep},
+    {"latency|doctor", local_latency_doctor},
+    {"latency|histogram", local_latency_histogram},
+    {"latency|history", local_empty_array},
+    {"latency|latest", local_empty_array},
+    {"latency|reset", local_zero},
+    {"memory|doctor", local_memory_doctor},
+    {"memory|stats", local_memory_stats},
+    {"function|kill", local_script_kill},
+    {"script|kill", local_script_kill},
+    {"slowlog|get", local_slowlog_get},
+    {"slowlog|len", local_slowlog_len},
+    {"slowlog|reset", local_slowlog_reset},
+    {"synod|digest", local_synod_digest},
+    {"synod|rebuild", local_synod_rebuild},
+    {"synod|hot", local_synod_hot},
+    {"synod|plan", local_synod_plan},
+    {"synod|status", local_synod_status},
+    {"txn|list", local_txn_list},
+    {"txn|status", local_txn_status},
+    {"command|count", local_command_family},
+    {"command|docs", local_command_family},
+    {"command|getkeys", local_command_family},
+    {"command|getkeysandflags", local_command_family},
+    {"command|info", local_command_family},
+    {"command|list", local_command_family},
+    {0},
+};
+
+static void bind_row(struct node *n, const char *name, const struct local_row *row)
+{
+    const struct command *cmd = command_named(name);
+    ASSERT(cmd && cmd->flags & CMD_LOCAL);
+    n->locals[command_index(cmd)] = row;
+}
+
+static void bind_help(void *ctx, const struct command *cmd)
+{
+    static const struct local_row help = {"help", local_help};
+    char name[COMMAND_NAME_MAX];
+    if (!(cmd->flags & CMD_CONTAINER)) return;
+    snprintf(name, sizeof name, "%s|help", cmd->name);
+    cmd = command_named(name);
+    if (cmd && cmd->flags & CMD_LOCAL) bind_row(ctx, name, &help);
+}
+
+void locals_init(struct node *n)
+{
+    const struct local_row *all[] = {locals,         acl_locals,      audit_locals, client_locals,
+                                     cluster_locals, config_locals,   job_locals,   leave_locals,
+                                     pubsub_locals,  snapshot_locals, track_locals};
+    n->locals = mem_zalloc(command_rows() * sizeof *n->locals);
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++)
+        for (const struct local_row *row = all[i]; row->name; row++) bind_row(n, row->name, row);
+    (void)command_children(NULL, bind_help, n);
+}

@@ -1,0 +1,538 @@
+/* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/SNAPSHOTS.md). What there is
+ * is said by rows in group 0; what is in it, by the states that this node keeps (snapshot_pin.c). */
+#include "node/coordinator/snapshot_read.h"
+#include "base/mem.h"
+#include "node/frontend/server_commands.h"
+#include "node/frontend/frontend.h"
+#include "redis/types/dump.h"
+#include "redis/command/scan.h"
+
+#include <stdio.h>
+
+#define TTL_DEFAULT_MS (15 * 60 * 1000ull)
+#define SPLITS_MAX     4096
+#define SCAN_BYTES     (4u << 20) /* of records in an answer, before the last one */
+#define PART_BYTES     (4u << 20) /* of a value, with WITHDUMPS */
+
+/* ---- arguments ---- */
+
+static bool get_name(const struct cmd_args *a, uint64_t *cut, struct reply *out)
+{
+    if (cut_name_get(a->v[2], cut)) return true;
+    reply_error(out, "ERR a snapshot's id is as SNAPSHOT CREATE and LIST give it: 16 hexadecimal "
+                     "digits");
+    return false;
+}
+
+static bool get_seconds(struct bytes text, uint64_t *ttl_ms, struct reply *out)
+{
+    int64_t s;
+    if (!bytes_to_i64(text, &s)) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
+    if (s < 1 || s > (int64_t)(CUT_TTL_MAX_MS / 1000)) {
+        reply_errorf(out, "ERR a snapshot is kept for 1 to %d seconds",
+                     (int)(CUT_TTL_MAX_MS / 1000));
+        return false;
+    }
+    *ttl_ms = (uint64_t)s * 1000;
+    return true;
+}
+
+static bool get_ttl(const struct cmd_args *a, uint64_t *ttl_ms, struct reply *out)
+{
+    *ttl_ms = TTL_DEFAULT_MS;
+    if (a->count == 2) return true;
+    if (a->count == 4 && bytes_equal_nocase(a->v[2], "ttl"))
+        return get_seconds(a->v[3], ttl_ms, out);
+    reply_error(out, ERR_SYNTAX);
+    return false;
+}
+
+/* "100-199": the first and the last slot. */
+static bool get_split(struct bytes text, uint16_t *lo, uint16_t *hi, struct reply *out)
+{
+    const uint8_t *dash = text.size ? memchr(text.data, '-', text.size) : NULL;
+    int64_t first, last;
+    if (dash && bytes_to_i64(bytes_of(text.data, (size_t)(dash - text.data)), &first) &&
+        bytes_to_i64(bytes_of(dash + 1, (size_t)(text.data + text.size - dash) - 1), &last) &&
+        first >= 0 && first <= last && last < SLOT_COUNT) {
+        *lo = (uint16_t)first;
+        *hi = (uint16_t)(last + 1);
+        return true;
+    }
+    reply_error(out, "ERR a split is as SNAPSHOT SPLITS gives it: first-last, of slots");
+    return false;
+}
+
+/* ---- what the rows in group 0 say ---- */
+
+struct inquiry {
+    struct node *node;
+    struct request *r;
+    uint64_t cut;
+    void (*take)(struct inquiry *q, const struct cut_snapshot *s, struct reply *out);
+};
+
+static void finish(struct request *r)
+{
+    r->children = 0;
+    request_done(r);
+}
+
+static void came(void *ctx, struct outcome got)
+{
+    struct inquiry *q = ctx;
+    struct reply out = {&q->r->reply, q->r->version};
+    struct cut_snapshot s;
+    if (q->node->dead) {
+        mem_free(q);
+        return;
+    }
+    if (got.status != OUTCOME_DONE)
+        reply_error_bytes(&out, got.bytes);
+    else if (got.type == OUTCOME_NIL || !cut_snapshot_get(got.bytes, &s))
+        q->take(q, NULL, &out);
+    else
+        q->take(q, &s, &out);
+    finish(q->r);
+    mem_free(q);
+}
+
+static struct request *parent(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct request *r = request_parent(c, cmd, a);
+    r->children = 1; /* it has its own end */
+    return r;
+}
+
+/* Sends GET, DROP or RENEW for the client's snapshot to group 0, and passes the row to `take`.
+ * ttl_ms is 0 except for RENEW. */
+static void inquire(struct local *l, const char *verb, uint64_t ttl_ms,
+                    void (*take)(struct inquiry *q, const struct cut_snapshot *s,
+                                 struct reply *out))
+{
+    uint64_t cut;
+    if (!get_name(l->a, &cut, l->out)) return;
+    struct inquiry *q = mem_zalloc(sizeof *q);
+    struct buf numbers = {0};
+    *q = (struct inquiry){l->n, parent(l->c, l->cmd, l->a), cut, take};
+    buf_u64(&numbers, cut);
+    buf_u64(&numbers, ttl_ms);
+    struct bytes arg[] = {bytes_str(verb), bytes_of(numbers.data, 8),
+                          bytes_of(numbers.data + 8, 8)};
+    call_ask(l->n, 0, strcmp(verb, "GET") == 0 ? "synod|snapshot-read" : "synod|snapshot", arg,
+             ttl_ms ? 3 : 2, came, q);
+    buf_deinit(&numbers);
+}
+
+static void put_none(struct reply *out)
+{
+    reply_error(out, "NOSNAPSHOT there is no such snapshot: its time is over, or it was dropped");
+}
+
+static void put_head(const struct node *n, const struct cut_snapshot *s, struct reply *out)
+{
+    char name[CUT_NAME + 1];
+    int64_t left_ms = (int64_t)s->expires_ms - n->wall_ms;
+    cut_name_put(name, s->cut);
+    reply_bulk_str(out, "id"), reply_bulk_str(out, name);
+    reply_bulk_str(out, "made-ms"), reply_i64(out, (int64_t)s->made_ms);
+    reply_bulk_str(out, "ttl-ms"), reply_i64(out, left_ms > 0 ? left_ms : 0);
+    reply_bulk_str(out, "hold-us"), reply_i64(out, (int64_t)(s->hold_ns / 1000));
+    reply_bulk_str(out, "groups"), reply_i64(out, s->parts);
+    reply_bulk_str(out, "kept-here"), reply_i64(out, pins_of(n, s->cut));
+}
+#define HEAD_PAIRS 6
+
+static void take_info(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+{
+    if (!s) {
+        put_none(out);
+        return;
+    }
+    reply_map(out, HEAD_PAIRS + 2);
+    put_head(q->node, s, out);
+    reply_bulk_str(out, "coordinator"), reply_i64(out, s->node);
+    reply_bulk_str(out, "transactions"), reply_i64(out, (int64_t)(s->in.size / CUT_IN));
+}
+
+static void take_drop(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+{
+    reply_i64(out, s != NULL);
+    if (s) cut_drop(q->node, q->cut);
+}
+
+static void take_renew(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+{
+    (void)q;
+    if (s)
+        reply_ok(out);
+    else
+        put_none(out);
+}
+
+static void listed(void *ctx, struct outcome got)
+{
+    struct inquiry *q = ctx;
+    struct reply out = {&q->r->reply, q->r->version};
+    if (q->node->dead) {
+        mem_free(q);
+        return;
+    }
+    if (got.type == OUTCOME_ARRAY) {
+        reply_array(&out, (size_t)got.number);
+        for (struct outcome row; outcome_next(&got, &row);) {
+            struct cut_snapshot s = {0};
+            (void)cut_snapshot_get(row.bytes, &s);
+            reply_map(&out, HEAD_PAIRS);
+            put_head(q->node, &s, &out);
+        }
+    } else {
+        reply_error_bytes(&out, got.bytes);
+    }
+    finish(q->r);
+    mem_free(q);
+}
+
+static void list(struct local *l)
+{
+    struct inquiry *q = mem_zalloc(sizeof *q);
+    *q = (struct inquiry){.node = l->c->node, .r = parent(l->c, l->cmd, l->a)};
+    call_ask(l->c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, listed, q);
+}
+
+/* ---- splits ---- */
+
+/* turn: whose turn it is to be the first of the followers. */
+static void put_nodes(const struct client *c, uint32_t group, uint32_t turn, struct reply *out)
+{
+    struct node *n = c->node;
+    uint16_t node[PAXOS_MEMBERS_MAX];
+    uint32_t count = snapshot_holders(n, group, node), followers = count;
+    const struct group *g = group_named(n, group);
+    if (count && node[count - 1] == group_leader_node(g)) followers--;
+    reply_array(out, count);
+    for (uint32_t i = 0; i < followers; i++)
+        reply_bulk_str(out, client_address_of(c, node[(turn + i) % followers]).text);
+    if (followers < count) reply_bulk_str(out, client_address_of(c, node[followers]).text);
+}
+
+static void take_splits(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+{
+    int64_t wanted = 1;
+    size_t count = 0;
+    uint32_t turn = 0;
+    if (!s || !q->r->client) {
+        put_none(out);
+        return;
+    }
+    (void)bytes_to_i64(q->r->args.v[3], &wanted);
+    for (uint32_t i = 0; i < s->parts; i++) {
+        struct cut_snapshot_part p = cut_part_get(s, i);
+        count += snapshot_pieces(&p, wanted);
+    }
+    reply_array(out, count);
+    for (uint32_t i = 0; i < s->parts; i++) {
+        struct cut_snapshot_part p = cut_part_get(s, i);
+        uint32_t pieces = snapshot_pieces(&p, wanted);
+        for (uint32_t k = 0; k < pieces; k++) {
+            char text[16];
+            uint16_t lo, hi;
+            snapshot_range(&p, pieces, k, &lo, &hi);
+            (void)snprintf(text, sizeof text, "%u-%u", lo, hi - 1);
+            reply_array(out, 2);
+            reply_bulk_str(out, text);
+            put_nodes(q->r->client, p.group, turn++, out);
+        }
+    }
+}
+
+static void splits(struct local *l)
+{
+    int64_t wanted;
+    if (!bytes_to_i64(l->a->v[3], &wanted) || wanted < 1 || wanted > SPLITS_MAX)
+        reply_errorf(l->out, "ERR there may be 1 to %d splits", SPLITS_MAX);
+    else
+        inquire(l, "GET", 0, take_splits);
+}
+
+/* ---- scan ---- */
+
+struct scan {
+    struct list link; /* node->scans */
+    struct node *node;
+    struct request *r;
+    struct snapshot_stream *stream;
+    struct budget_work job;
+    struct scan_options options;
+    struct glob_meter meter;
+    bool values, dumps, part; /* part: of the value of one key */
+    struct dump_part of_value;
+    bool lists; /* no keys, but the databases that have some: */
+    uint64_t dbs;
+    uint64_t place;
+    enum snapshot_result result;
+    struct buf records;
+};
+
+static void scan_free(struct scan *s)
+{
+    list_remove(&s->link);
+    if (s->stream) snapshot_close(s->stream);
+    buf_deinit(&s->records);
+    mem_free(s);
+}
+
+void snapshots_free(struct node *n)
+{
+    while (!list_empty(&n->scans)) scan_free(LIST_OF(n->scans.next, struct scan, link));
+}
+
+static bool scan_wants(void *ctx, struct bytes key, uint8_t type)
+{
+    struct scan *s = ctx;
+    if (s->options.has_type && s->options.type != type) return false;
+    return !s->options.has_pattern || glob_metered(&s->meter, s->options.pattern, key, false);
+}
+
+static void scan_run(void *ctx)
+{
+    struct scan *s = ctx;
+    if (s->lists) {
+        s->result = snapshot_databases(s->stream, &s->dbs);
+        return;
+    }
+    if (s->part) {
+        s->result = snapshot_part(s->stream, s->r->args.v[4], &s->of_value, &s->records);
+        return;
+    }
+    struct cut_reading what = {.count = s->options.count,
+                               .bytes_max = SCAN_BYTES,
+                               .value_max = s->dumps ? PART_BYTES
+                                                     : SNAPSHOT_VALUE_MAX / 2, /* fits a frame */
+                               .no_values = !s->values && !s->dumps,
+                               .dumps = s->dumps,
+                               .wants = scan_wants,
+                               .ctx = s};
+    s->result = snapshot_piece(s->stream, &s->place, &what, &s->records);
+}
+
+static void put_score(struct bytes item, struct reply *out)
+{
+    char text[BYTES_DOUBLE_MAX];
+    double score;
+    memcpy(&score, item.data, sizeof score);
+    reply_bulk(out, bytes_of(text, bytes_put_double(text, score)));
+}
+
+/* Of an entry of a stream. */
+static void put_fields(struct bytes item, struct reply *out)
+{
+    struct reader r = reader_of(item);
+    size_t count = 0;
+    for (; reader_left(&r); count++) (void)reader_blob(&r);
+    reply_array(out, count);
+    for (r = reader_of(item); reader_left(&r);) reply_bulk(out, reader_blob(&r));
+}
+
+static void put_record(const struct scan *s, struct cut_record *rec, struct reply *out)
+{
+    reply_bulk(out, rec->key);
+    if (!s->values) return;
+    reply_bulk_str(out, object_type_name(rec->type));
+    if (rec->type == OBJECT_STRING) {
+        reply_bulk(out, rec->value);
+        return;
+    }
+    bool scored = rec->type == OBJECT_ZSET, logged = rec->type == OBJECT_STREAM;
+    reply_array(out, logged ? rec->items / 2 : rec->items);
+    for (uint64_t i = 0; i < rec->items; i++) {
+        struct bytes item = reader_blob(&rec->item);
+        if (logged && i % 2 == 0) reply_array(out, 2);
+        if (scored && i % 2)
+            put_score(item, out);
+        else if (logged && i % 2)
+            put_fields(item, out);
+        else
+            reply_bulk(out, item);
+    }
+}
+
+static void put_part(const struct scan *s, struct reply *out)
+{
+    reply_array(out, 2);
+    reply_i64(out, (int64_t)s->of_value.next);
+    reply_bulk(out, buf_bytes(&s->records));
+}
+
+static void put_databases(uint64_t dbs, struct reply *out)
+{
+    reply_array(out, (size_t)__builtin_popcountll(dbs));
+    for (; dbs; dbs &= dbs - 1) reply_i64(out, __builtin_ctzll(dbs));
+}
+
+static void put_dump(struct reader *r, struct reply *out)
+{
+    struct cut_dump d;
+    if (!cut_dump_next(r, &d)) return;
+    reply_bulk(out, d.key);
+    reply_i64(out, d.expire_ms);
+    d.dump.size ? reply_bulk(out, d.dump) : reply_nil(out);
+}
+
+static void put_records(const struct scan *s, struct reply *out)
+{
+    struct reader r = reader_of(buf_bytes(&s->records));
+    struct buf items = {0};
+    struct reply to = {&items, out->version};
+    struct cut_record rec;
+    size_t count = 0;
+    if (s->lists) return put_databases(s->dbs, out);
+    if (s->part) return put_part(s, out);
+    for (; s->dumps && reader_left(&r); count += 3) put_dump(&r, &to);
+    for (; cut_record_next(&r, !s->values, &rec); count += s->values ? 3 : 1)
+        put_record(s, &rec, &to);
+    scan_reply(out, s->place == CUT_PLACE_END ? 0 : s->place, count, &items);
+    buf_deinit(&items);
+}
+
+static void scan_done(void *ctx)
+{
+    struct scan *s = ctx;
+    struct reply out = {&s->r->reply, s->r->version};
+    node_begin(s->node);
+    s->node->stats.refused_memory += s->job.starved;
+    if (s->job.starved)
+        reply_error(&out, TEXT_MEMORY);
+    else if (s->meter.exhausted)
+        reply_error(&out, GLOB_TOO_COSTLY);
+    else if (s->result == SNAPSHOT_PIECE || s->result == SNAPSHOT_END)
+        put_records(s, &out);
+    else if (s->result == SNAPSHOT_E_TOO_LARGE)
+        reply_errorf(
+            &out,
+            "ERR a collection here is larger than %u MiB; scan without WITHVALUES, and read "
+            "it in parts",
+            SNAPSHOT_VALUE_MAX >> 21);
+    else
+        reply_error(&out, "IOERR the storage engine failed to read; ask another replica");
+    finish(s->r);
+    scan_free(s);
+}
+
+static void scan_opened(void *ctx, struct snapshot_stream *stream, const char *error)
+{
+    struct scan *s = ctx;
+    if (error) {
+        reply_error(&(struct reply){&s->r->reply, s->r->version}, error);
+        finish(s->r);
+        scan_free(s);
+        return;
+    }
+    s->stream = stream;
+    snapshot_select(stream, s->r->db);
+    s->job.work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
+    budget_work(s->node, &s->job);
+}
+
+/* The options, WITHVALUES and WITHDUMPS apart. */
+static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *out)
+{
+    struct cmd_args rest = {mem_alloc(a->count * sizeof *rest.v), 0};
+    for (uint32_t i = 5; i < a->count; i++) {
+        bool value = i > 5 && rest.count % 2;
+        if (!value && bytes_equal_nocase(a->v[i], "withvalues"))
+            s->values = true;
+        else if (!value && bytes_equal_nocase(a->v[i], "withdumps"))
+            s->dumps = true;
+        else
+            rest.v[rest.count++] = a->v[i];
+    }
+    bool good = scan_options_parse(&s->options, &rest, 0, OBJECT_NONE, out);
+    mem_free(rest.v);
+    if (good && s->values && s->dumps) {
+        reply_error(out, ERR_SYNTAX);
+        return false;
+    }
+    return good;
+}
+
+static void scan(struct local *l)
+{
+    uint64_t cut, cursor;
+    uint16_t lo, hi;
+    struct scan probe = {0};
+    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out) ||
+        !scan_cursor_parse(l->a->v[4], &cursor, l->out) || !get_options(l->a, &probe, l->out))
+        return;
+    struct scan *s = mem_zalloc(sizeof *s);
+    s->node = l->c->node;
+    s->r = parent(l->c, l->cmd, l->a);
+    (void)get_options(&s->r->args, s, l->out); /* its pattern is the request's now */
+    s->place = cursor;
+    list_push(&s->node->scans, &s->link);
+    snapshot_open(s->node, cut, lo, hi, scan_opened, s);
+}
+
+/* PART id split key from: of a value that is too large for SCAN WITHDUMPS. */
+static void part(struct local *l)
+{
+    uint64_t cut;
+    int64_t from;
+    uint16_t lo, hi;
+    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
+    uint16_t slot = slot_of(l->a->v[4]);
+    if (slot < lo || slot >= hi) return reply_error(l->out, "ERR the key is not of that split");
+    if (!bytes_to_i64(l->a->v[5], &from) || from < 0) return reply_error(l->out, ERR_NOT_INTEGER);
+    struct scan *s = mem_zalloc(sizeof *s);
+    *s = (struct scan){
+        .node = l->c->node, .part = true, .of_value = {.from = (uint64_t)from, .most = PART_BYTES}};
+    s->r = parent(l->c, l->cmd, l->a);
+    list_push(&s->node->scans, &s->link);
+    snapshot_open(s->node, cut, lo, hi, scan_opened, s);
+}
+
+static void databases(struct local *l)
+{
+    uint64_t cut;
+    uint16_t lo, hi;
+    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
+    struct scan *s = mem_zalloc(sizeof *s);
+    *s = (struct scan){.node = l->n, .r = parent(l->c, l->cmd, l->a), .lists = true};
+    list_push(&s->node->scans, &s->link);
+    snapshot_open(s->node, cut, lo, hi, scan_opened, s);
+}
+
+/* ---- the command ---- */
+
+static void create(struct local *l)
+{
+    uint64_t ttl_ms;
+    if (get_ttl(l->a, &ttl_ms, l->out)) cut_begin(l->n, parent(l->c, l->cmd, l->a), ttl_ms, 0);
+}
+
+static void info(struct local *l)
+{
+    inquire(l, "GET", 0, take_info);
+}
+
+static void drop(struct local *l)
+{
+    inquire(l, "DROP", 0, take_drop);
+}
+
+static void renew(struct local *l)
+{
+    uint64_t ttl_ms;
+    if (get_seconds(l->a->v[3], &ttl_ms, l->out)) inquire(l, "RENEW", ttl_ms, take_renew);
+}
+
+const struct local_row snapshot_locals[] = {
+    {"snapshot|create", create}, {"snapshot|databases", databases},
+    {"snapshot|drop", drop},     {"snapshot|info", info},
+    {"snapshot|list", list},     {"snapshot|part", part},
+    {"snapshot|renew", renew},   {"snapshot|scan", scan},
+    {"snapshot|splits", splits}, {0},
+};

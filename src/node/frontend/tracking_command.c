@@ -1,0 +1,142 @@
+/* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. */
+#include "node/frontend/server_commands.h"
+
+#define PREFIXES_MAX                                                                               \
+    4096 /* bytes, of one client's: each key that is written is held against them */
+#define REFUSE(...) (reply_errorf(l->out, __VA_ARGS__), false)
+
+static bool add_prefix(struct local *l, struct tracker *t, struct bytes prefix)
+{
+    if (t->prefixes.size + prefix.size > PREFIXES_MAX)
+        return REFUSE("ERR a client's prefixes have %u bytes at most", PREFIXES_MAX);
+    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_left(&r);) {
+        struct bytes other = reader_blob(&r);
+        size_t both = other.size < prefix.size ? other.size : prefix.size;
+        if (bytes_equal(other, prefix)) return true;
+        if (!bytes_equal(bytes_of(other.data, both), bytes_of(prefix.data, both))) continue;
+        bool had =
+            l->c->tracker && (size_t)(r.at - t->prefixes.data) <= l->c->tracker->prefixes.size;
+        struct bytes first = had ? prefix : other, second = had ? other : prefix; /* as Redis */
+        return REFUSE("ERR Prefix '%.*s' overlaps with '%.*s': keep the shorter one",
+                      (int)first.size, first.data, (int)second.size, second.data);
+    }
+    buf_blob(&t->prefixes, prefix);
+    return true;
+}
+
+static bool set_redirect(struct local *l, struct tracker *t, struct bytes text)
+{
+    int64_t id;
+    if (t->redirect) return REFUSE("ERR REDIRECT names one client");
+    if (!bytes_to_i64(text, &id)) return REFUSE(ERR_NOT_INTEGER);
+    const struct client *to = client_by_id(l->n, t->redirect = (uint64_t)id);
+    return (to && to->user == l->c->user) || REFUSE("ERR The client ID you want redirect to does "
+                                                    "not exist at this node, or is another user's");
+}
+
+/* Keys are told without their database, so none may be one that is not the user's. */
+static bool has_all_databases(const struct user *u)
+{
+    for (uint32_t i = 0; i < u->selectors; i++)
+        if (u->selector[i].databases != UINT64_MAX) return false;
+    return true;
+}
+
+static bool parse(struct local *l, struct tracker *t)
+{
+    const struct tracker *was = l->c->tracker;
+    if (was) t->prefixes = buf_copy(buf_bytes(&was->prefixes));
+    for (uint32_t i = 3; i < l->a->count; i++) {
+        bool more = i + 1 < l->a->count, good = true;
+        if (arg_is(l, i, "bcast"))
+            t->bcast = true;
+        else if (arg_is(l, i, "optin"))
+            t->optin = true;
+        else if (arg_is(l, i, "optout"))
+            t->optout = true;
+        else if (arg_is(l, i, "noloop"))
+            t->noloop = true;
+        else if (more && arg_is(l, i, "prefix"))
+            good = add_prefix(l, t, l->a->v[++i]);
+        else if (more && arg_is(l, i, "redirect"))
+            good = set_redirect(l, t, l->a->v[++i]);
+        else
+            good = REFUSE(ERR_SYNTAX);
+        if (!good) return false;
+    }
+    if (was && (was->bcast != t->bcast || (was->optin && t->optout) || (was->optout && t->optin)))
+        return REFUSE("ERR to switch between modes, turn tracking off first");
+    if (t->bcast + t->optin + t->optout > 1)
+        return REFUSE("ERR one of BCAST, OPTIN and OPTOUT at most");
+    if (t->prefixes.size && !t->bcast) return REFUSE("ERR PREFIX needs BCAST");
+    if (t->bcast && !has_all_databases(l->c->user))
+        return REFUSE("NOPERM BCAST tells of keys of all databases");
+    return !t->bcast || t->prefixes.size || add_prefix(l, t, BYTES(""));
+}
+
+/* ON is answered once all nodes know. */
+static void tracking(struct local *l)
+{
+    struct tracker how = {0};
+    if (arg_is(l, 2, "off")) return track_end(l->c), reply_ok(l->out);
+    if (!arg_is(l, 2, "on")) return reply_error(l->out, ERR_SYNTAX);
+    if (!parse(l, &how)) return buf_deinit(&how.prefixes);
+    track_begin(l->c, &how);
+    struct request *r = post_answer(l->c, l->cmd);
+    l->c->pushes_after = r->seq + 1;
+    reply_ok(&(struct reply){&r->reply, r->version});
+}
+
+static void caching(struct local *l)
+{
+    struct tracker *t = l->c->tracker;
+    bool yes = arg_is(l, 2, "yes");
+    if (!t)
+        return reply_error(
+            l->out, "ERR CLIENT CACHING can be called only when the client is in tracking mode");
+    if (!yes && !arg_is(l, 2, "no")) return reply_error(l->out, ERR_SYNTAX);
+    if (yes ? !t->optin : !t->optout)
+        return reply_error(l->out, "ERR CLIENT CACHING YES is for OPTIN, and NO for OPTOUT");
+    t->caching = true;
+    reply_ok(l->out);
+}
+
+static void getredir(struct local *l)
+{
+    reply_i64(l->out, l->c->tracker ? (int64_t)l->c->tracker->redirect : -1);
+}
+
+static void info(struct local *l)
+{
+    const struct tracker *t = l->c->tracker ? l->c->tracker : &(struct tracker){0};
+    const char *word[] = {t->client ? "on" : "off",
+                          "bcast",
+                          "optin",
+                          "optout",
+                          t->optin ? "caching-yes" : "caching-no",
+                          "noloop",
+                          "broken_redirect"};
+    const bool is[] = {true, t->bcast, t->optin, t->optout, t->caching, t->noloop, t->broken};
+    size_t flags = 0, prefixes = 0;
+    for (size_t i = 0; i < sizeof is; i++) flags += is[i];
+    reply_map(l->out, 3);
+    reply_bulk_str(l->out, "flags"), reply_set(l->out, flags);
+    for (size_t i = 0; i < sizeof is; i++)
+        if (is[i]) reply_bulk_str(l->out, word[i]);
+    reply_bulk_str(l->out, "redirect"), getredir(l);
+    reply_bulk_str(l->out, "prefixes");
+    size_t before = l->out->out->size;
+    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_left(&r); prefixes++)
+        reply_bulk(l->out, reader_blob(&r));
+    size_t head = l->out->out->size;
+    reply_array(l->out, prefixes);
+    reply_lift(l->out, head, before);
+}
+
+const struct local_row track_locals[] = {
+    {"client|tracking", tracking},
+    {"client|caching", caching},
+    {"client|getredir", getredir},
+    {"client|trackinginfo", info},
+    {0},
+};
