@@ -31,7 +31,7 @@ node_sources = files(
   'frontend/script.c', 'frontend/execute.c', 'frontend/config.c', 'frontend/snapshot.c',
   'frontend/status.c', 'frontend/topics.c', 'frontend/tracking.c', 'frontend/tracking_command.c',
   'frontend/command_stats.c',
-  'node.c', 'turn.c')
+  'node.c', 'loop.c')
 node_needs = [paxos_dep, ring_dep, shard_dep, redis_dep, script_dep, txn_dep, log_dep, worker_dep, jansson, crypto]
 node_lib = static_library('synod_node', node_sources, include_directories: inc, dependencies: node_needs)
 node_dep = declare_dependency(link_with: node_lib, dependencies: node_needs)

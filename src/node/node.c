@@ -1,5 +1,5 @@
 /* The life of a node: it recovers, starts its rooms and tells them of each other, and ends. */
-#include "node/turn.h"
+#include "node/loop.h"
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/hash.h"

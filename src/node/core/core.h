@@ -197,7 +197,7 @@ static inline uint64_t node_tick(const struct node *n, uint64_t at)
     if (at <= n->now) at = n->now + 1;
     return at > UINT64_MAX - TICK ? UINT64_MAX : at + (TICK - (at - n->started_at) % TICK) % TICK;
 }
-/* The rooms' chores (turn.c) are looked at within a tick of anything that happens, and else when
+/* The rooms' chores (loop.c) are looked at within a tick of anything that happens, and else when
  * one of them asks for it. */
 static inline void node_look_at(struct node *n, uint64_t at)
 {

@@ -217,7 +217,7 @@ static inline uint16_t group_replica_on(const struct group *g, uint16_t node)
     int at = paxos_config_member(&g->config, node);
     return at < 0 ? 0 : g->config.member[at].replica;
 }
-/* A group is looked after (turn.c) within a tick of anything that happens to it, and else when one
+/* A group is looked after (loop.c) within a tick of anything that happens to it, and else when one
  * of its parts asks for it. */
 static inline void group_look_at(struct group *g, uint64_t at)
 {

@@ -1,7 +1,7 @@
 /* The turn of a node: propose what was evaluated, write the log, release replies; and ring the
  * alarms that are due. */
 #include "node/frontend/frontend.h"
-#include "node/turn.h"
+#include "node/loop.h"
 #include "base/mem.h"
 
 #define RINGS_MAX    256 /* alarms in one turn */

@@ -1,6 +1,6 @@
 /* What the backend calls once in each turn (base/io.h); ctx is the node. */
-#ifndef SYNOD_NODE_TURN_H
-#define SYNOD_NODE_TURN_H
+#ifndef SYNOD_NODE_LOOP_H
+#define SYNOD_NODE_LOOP_H
 
 #include "base/timer.h"
 
