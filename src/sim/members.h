@@ -8,9 +8,9 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "node/node.h"
-#include "sim/history.h"
+#include "sim/checkers/history.h"
 #include "sim/sim.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 #define SIM_NODES_MAX  7 /* hosts that may run a node */
 #define SIM_GROUPS_MAX 64
@@ -190,11 +190,11 @@ bool members_settled(struct sim *s, char *why, size_t size);
 void members_digests(struct sim *s);
 uint32_t members_up(const struct sim *s);
 
-/* shim.c */
+/* faulty_engine.c */
 void shim_open(struct member *m); /* the engine of its next life */
 void shim_close(struct member *m);
 
-/* agree.c */
+/* agreement.c */
 void agree_init(struct agreement *a, uint32_t groups,
                 uint64_t start_position); /* those that are founded */
 void agree_replica(struct member *m, enum node_replica_event what, uint32_t group, uint16_t replica,
@@ -217,7 +217,7 @@ void nemesis_node_again(struct nemesis *n, struct member *m);
  * UINT32_MAX. */
 void nemesis_heal(struct nemesis *n, uint32_t keep_down);
 
-/* workload.c */
+/* registers.c */
 struct workload *workload_new(struct sim *s);
 void workload_free(struct workload *l);
 void workload_quiet(struct workload *l); /* no new requests of its own */

@@ -1,18 +1,18 @@
 /* A run from its seed to its verdict. */
 #include "sim/members.h"
-#include "sim/crowd.h"
-#include "sim/listen.h"
+#include "sim/workloads/overload.h"
+#include "sim/workloads/pubsub.h"
 
 #include "node/wire/wire.h"
 #include "ring/ring.h"
-#include "sim/append.h"
-#include "sim/bank.h"
-#include "sim/cuts.h"
-#include "sim/jobs.h"
-#include "sim/once.h"
-#include "sim/queue.h"
-#include "sim/readers.h"
-#include "sim/onlook.h"
+#include "sim/workloads/append.h"
+#include "sim/workloads/bank.h"
+#include "sim/workloads/db_snapshot.h"
+#include "sim/workloads/jobs.h"
+#include "sim/workloads/idempotency.h"
+#include "sim/workloads/queue.h"
+#include "sim/workloads/readers.h"
+#include "sim/workloads/visibility.h"
 
 #include <stdarg.h>
 

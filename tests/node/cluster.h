@@ -6,7 +6,7 @@
 
 #include "base/buf.h"
 #include "node/node.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 #define CLUSTER_MAX 5
 #define CLIENT_HOST CLUSTER_MAX

@@ -2,7 +2,7 @@
 #include "test.h"
 
 #include "node/wire/identity.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 struct rig {
     struct world *w;

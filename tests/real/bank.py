@@ -1,7 +1,7 @@
 """A bank with accounts in every group: transactions over several groups, and what clients are told of them. (transfers.py, partitions.py)
 
 Tellers move money, auditors read all accounts with one MGET, a token is renamed from group to group. What they are told is judged by the
-simplest of the rules of sim/bank_judge.h, which names them B1 to B5. How long an answer takes is printed, not judged; only a client that waits
+simplest of the rules of sim/checkers/bank_check.h, which names them B1 to B5. How long an answer takes is printed, not judged; only a client that waits
 far too long is a fault."""
 import math
 import random

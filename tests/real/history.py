@@ -2,7 +2,7 @@
 """Histories of real clients through real faults, judged for linearizability.  history.py SYNOD --check SYNOD_CHECK [--long]
 
 Threads with redis-py work on a few keys: registers, counters, fields of hashes. What each asked and was told is written down with the
-times (the text format of src/sim/check_linear.h) and judged by synod-check. An operation whose outcome nobody can know (a lost
+times (the text format of src/sim/checkers/check_linear.h) and judged by synod-check. An operation whose outcome nobody can know (a lost
 connection, a timeout, -UNKNOWN) may have been done at any time or never; one that was refused (-TRYAGAIN, -CLUSTERDOWN, -OOM) must not
 have been done, so it is left out: if it was, the judge finds a value that nobody wrote.
 

@@ -1,7 +1,7 @@
 /* The judge of the bank: correct histories pass, and each kind of wrong one is caught. */
 #include "test.h"
 #include "base/prng.h"
-#include "sim/bank_judge.h"
+#include "sim/checkers/bank_check.h"
 
 #define TELLERS  3
 #define ACCOUNTS 6

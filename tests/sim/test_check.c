@@ -3,7 +3,7 @@
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "sim/check_linear.h"
+#include "sim/checkers/check_linear.h"
 
 static enum check_verdict judge_text(const char *text, struct buf *explanation)
 {

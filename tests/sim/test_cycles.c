@@ -7,7 +7,7 @@
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "sim/check_cycles.h"
+#include "sim/checkers/check_cycles.h"
 
 #define OPS_MAX     8
 #define KEYS_MAX    12

@@ -1,6 +1,6 @@
 /* The judge of jobs: what it counts by hand is right, and what is not so is told. */
 #include "test.h"
-#include "sim/jobs_judge.h"
+#include "sim/checkers/jobs_check.h"
 
 #include <stdio.h>
 

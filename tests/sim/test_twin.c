@@ -1,7 +1,7 @@
 /* The twins that the simulator's askers judge by, beside the commands themselves: what they expect
  * is what is answered, of collections of many sizes, row by row. */
 #include "redis/world.h"
-#include "sim/twin.h"
+#include "sim/workloads/model.h"
 
 /* Runs what `request` says, and says what it was answered. */
 static struct bytes run(struct world *w, const struct buf *request)

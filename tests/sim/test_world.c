@@ -3,7 +3,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 #include <errno.h>
 

@@ -1,0 +1,18 @@
+/* Onlookers: callers who look whether what was acknowledged is seen by every command. Each has a
+ * family of keys in all groups, which it alone writes, always together and with rising values, and
+ * looks at it with every command that walks or counts keys; and each reads all families on a
+ * READONLY connection, where no value may be older than MAXLAG, than one that it saw before, or
+ * than its own last write. A failure is SIM_LINEAR. A third of the seeds have them. */
+#ifndef SYNOD_SIM_WORKLOADS_VISIBILITY_H
+#define SYNOD_SIM_WORKLOADS_VISIBILITY_H
+
+struct onlookers;
+struct sim;
+
+/* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
+ * functions below. */
+struct onlookers *onlookers_new(struct sim *s);
+void onlookers_free(struct onlookers *o);  /* after workload_free */
+void onlookers_quiet(struct onlookers *o); /* no new requests */
+
+#endif
