@@ -1,13 +1,13 @@
 # The program. Commands whose file is not there (yet) are left out; so are layers that do not define their dependency.
 fs = import('fs')
-cli_sources = files('options.c', 'client.c', 'process.c', 'cluster.c', 'cluster_secure.c', 'server.c', 'addresses.c', 'status.c',
-  'packages.c', 'loader.c', 'histogram.c', 'bench_wire.c', 'bench_keys.c', 'overview.c', 'ask.c', 'bar.c', 'writer.c',
-  'picture.c', 'trace_picture.c', 'link.c', 'example.c', 'job_view.c', 'job_bars.c', 'job_words.c', 'job_result.c', 'job_print.c',
-  'cgroup.c', 'logger.c')
-cli_main = files('main.c', 'cluster_cmd.c', 'server_cmd.c', 'serve.c', 'bugs.c', 'guard.c', 'aside.c', 'demo.c', 'demo_kill.c', 'demo_ring.c', 'demo_bank.c', 'demo_check.c', 'demo_jobs.c', 'demo_script.c', 'demo_types.c', 'demo_queue.c', 'demo_dask.c', 'bench.c',
-  'node_cmd.c', 'group_cmd.c', 'recover_cmd.c', 'job_cmd.c', 'job_run.c', 'dump_reader.c', 'importer.c', 'import_cmd.c', 'dump_file.c', 'exporter.c', 'export_cmd.c')
+cli_sources = files('options.c', 'client.c', 'local/process.c', 'local/cluster.c', 'local/cluster_secure.c', 'server/config.c', 'server/addresses.c', 'admin/status.c',
+  '../demo/packages.c', '../demo/loader.c', 'bench/histogram.c', 'bench/bench_wire.c', 'bench/bench_keys.c', 'admin/status_parse.c', 'request.c', 'progress.c', '../demo/writer.c',
+  'admin/diagram.c', 'admin/trace_diagram.c', 'retry_client.c', '../demo/example.c', 'job/job_view.c', 'job/job_progress.c', 'job/job_args.c', 'job/job_result.c', 'job/job_print.c',
+  'server/cgroup.c', 'server/logger.c')
+cli_main = files('main.c', 'local/cluster_cmd.c', 'server/server_cmd.c', 'server/run.c', 'server/bugs.c', 'server/security.c', 'server/quarantine.c', '../demo/demo.c', '../demo/failover.c', '../demo/scaling.c', '../demo/bank.c', '../demo/check.c', '../demo/jobs.c', '../demo/script.c', '../demo/types.c', '../demo/queue.c', '../demo/dask.c', 'bench/bench.c',
+  'admin/node_cmd.c', 'admin/group_cmd.c', 'admin/recover_cmd.c', 'job/job_cmd.c', 'job/job_run.c', 'dump/dump_reader.c', 'dump/importer.c', 'dump/import_cmd.c', 'dump/dump_file.c', 'dump/exporter.c', 'dump/export_cmd.c')
 cli_args = ['-DSYNOD_DATADIR="@0@"'.format(get_option('prefix') / get_option('datadir') / 'synod')]
-cli_main += files('explain.c', 'log.c', 'sim.c')
+cli_main += files('admin/explain.c', 'admin/wal_cmd.c', '../sim/main.c')
 cli_args += ['-DWITH_EXPLAIN', '-DWITH_LOG', '-DWITH_SIM']
 
 cli_deps = [base_dep, jansson, ssl, crypto]

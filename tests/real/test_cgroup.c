@@ -1,6 +1,6 @@
 /* The memory limit of control groups, read from imitations of /proc/self and /sys/fs/cgroup. */
 #include "test.h"
-#include "cli/cgroup.h"
+#include "cli/server/cgroup.h"
 
 #include <ftw.h>
 #include <sys/stat.h>

@@ -1,9 +1,9 @@
 /* What `synod job` draws and prints, from replies; and what it takes for a size and a time. */
 #include "test.h"
 
-#include "cli/job_bars.h"
-#include "cli/job_result.h"
-#include "cli/job_words.h"
+#include "cli/job/job_progress.h"
+#include "cli/job/job_result.h"
+#include "cli/job/job_args.h"
 
 #include <stdlib.h>
 

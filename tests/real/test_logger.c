@@ -1,6 +1,6 @@
 /* The format of the server's log. */
 #include "test.h"
-#include "cli/logger.h"
+#include "cli/server/logger.h"
 
 #include <jansson.h>
 #include <time.h>

@@ -1,7 +1,7 @@
 /* The pictures that `synod explain` and the demo draw, from replies as a node gives them. */
 #include "test.h"
 
-#include "cli/trace_picture.h"
+#include "cli/admin/trace_diagram.h"
 
 #define LINES_MAX 40
 

@@ -6,7 +6,7 @@
  * at a pointer.
  *
  * The reply is lines of text and then the command's own, as that of trace.c. Programs
- * (cli/trace_picture.c) read of these lines:
+ * (cli/admin/trace_diagram.c) read of these lines:
  *
  *   group G: slots LO-HI, leader node N
  *   ASKED ANSWERED PHASE group G at node N: what came of it    times: us since the request, or -

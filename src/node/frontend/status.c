@@ -1,4 +1,4 @@
-/* SYNOD STATUS (the JSON that cli/status.h describes) and SYNOD DIGEST. */
+/* SYNOD STATUS (the JSON that cli/admin/status.h describes) and SYNOD DIGEST. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"

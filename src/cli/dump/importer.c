@@ -1,0 +1,450 @@
+#include "cli/dump/importer.h"
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "cli/client.h"
+#include "cli/clock.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <sys/random.h>
+
+#define WINDOW        256 /* steps under way on a connection */
+#define CONNECTIONS   2   /* to each address */
+#define CONNECT_MS    500
+#define SILENT_MS     10000 /* a connection that owes answers and says nothing is given up */
+#define STUCK_MS      60000
+#define RETRY_MS      20
+#define STEP_COMMANDS 512
+#define STEP_BYTES    (256u << 10)
+#define KEYS_MAX      16384
+#define BYTES_MAX     (128u << 20)
+
+struct step {
+    struct step *next;
+    struct buf request;
+    uint32_t replies; /* the last one tells */
+    bool asks;        /* whether the key exists */
+};
+
+struct key {
+    struct key *next; /* in the line of those that wait */
+    uint8_t kind;
+    uint64_t database;
+    bool selects; /* a SELECT went before the step that is under way */
+    bool whole;   /* all its steps are here */
+    bool busy;    /* a step is under way, or waits to be */
+    bool exists;  /* it was there: nothing is written */
+    bool refused;
+    struct step *first, **last;
+    struct buf name;
+};
+
+struct conn {
+    struct client *client; /* NULL: not connected */
+    unsigned address;
+    uint64_t database;        /* behind all that was sent */
+    struct key *sent[WINDOW]; /* a ring: who is owed answers */
+    unsigned first, count;
+    uint32_t answers; /* that came of the oldest step */
+    char error[128];  /* the first of them that was one */
+    uint64_t heard_ms, connect_at_ms;
+};
+
+struct importer {
+    char address[IMPORTER_ADDRESSES_MAX][OPTION_ADDRESS_MAX];
+    unsigned addresses, conns, turn;
+    struct conn conn[IMPORTER_ADDRESSES_MAX * CONNECTIONS];
+    struct importer_counts counts;
+    bool replace;
+    uint64_t run, steps; /* what makes tokens */
+
+    struct key *ready, **ready_last; /* each has a step to be sent */
+    struct key *again;               /* the same, not before again_at_ms */
+    uint64_t again_at_ms, progress_ms;
+    uint64_t keys;
+    size_t bytes;
+
+    struct key *taking;
+    struct buf commands; /* of the step that is being made */
+    uint32_t command_count;
+    size_t first_body; /* of its first command: behind the number of words */
+    uint32_t first_words;
+};
+
+/* Nothing more of it is written. */
+static bool is_over(const struct key *k)
+{
+    return k->exists || k->refused;
+}
+
+/* ---- steps ---- */
+
+static void wait_in_line(struct importer *i, struct key *k)
+{
+    k->busy = true;
+    k->next = NULL;
+    *i->ready_last = k;
+    i->ready_last = &k->next;
+}
+
+static void step_add(struct importer *i, struct key *k, struct step *s)
+{
+    *k->last = s;
+    k->last = &s->next;
+    i->bytes += s->request.size;
+    if (!k->busy) wait_in_line(i, k);
+}
+
+static void step_drop(struct importer *i, struct key *k)
+{
+    struct step *s = k->first;
+    k->first = s->next;
+    if (!k->first) k->last = &k->first;
+    i->bytes -= s->request.size;
+    buf_deinit(&s->request);
+    mem_free(s);
+}
+
+static void put_word(struct buf *out, struct bytes word)
+{
+    buf_printf(out, "$%zu\r\n", word.size);
+    buf_append_bytes(out, word);
+    buf_append(out, "\r\n", 2);
+}
+
+static void put_token(struct importer *i, struct buf *out)
+{
+    char token[48];
+    int size = snprintf(token, sizeof token, "import-%016llx-%llx", (unsigned long long)i->run,
+                        (unsigned long long)i->steps++);
+    put_word(out, BYTES("IDEMPOTENT"));
+    put_word(out, bytes_of(token, (size_t)size));
+}
+
+static void put_command(struct importer *i, const struct bytes *word, uint32_t count)
+{
+    buf_printf(&i->commands, "*%u\r\n", count);
+    if (i->command_count++ == 0) i->first_body = i->commands.size, i->first_words = count;
+    for (uint32_t w = 0; w < count; w++) put_word(&i->commands, word[w]);
+}
+
+/* Done twice, it would do harm: items would be there twice, a delete would come late. */
+static bool needs_token(const struct importer *i, const struct key *k)
+{
+    return k->kind == RDB_KIND_LIST || k->kind == RDB_KIND_STREAM ||
+           (i->replace && k->kind != RDB_KIND_STRING && k->kind != RDB_KIND_FUNCTION);
+}
+
+static struct step *make_step(struct importer *i, bool token)
+{
+    struct step *s = mem_zalloc(sizeof *s);
+    struct buf *out = &s->request;
+    struct bytes commands = buf_bytes(&i->commands);
+    s->replies = 1;
+    if (i->command_count > 1) {
+        s->replies = i->command_count + 2;
+        buf_printf(out, "*1\r\n$5\r\nMULTI\r\n");
+        buf_append_bytes(out, commands);
+        buf_printf(out, token ? "*3\r\n" : "*1\r\n");
+        if (token) put_token(i, out);
+        put_word(out, BYTES("EXEC"));
+    } else if (token) {
+        buf_printf(out, "*%u\r\n", i->first_words + 2);
+        put_token(i, out);
+        buf_append(out, commands.data + i->first_body, commands.size - i->first_body);
+    } else {
+        buf_append_bytes(out, commands);
+    }
+    return s;
+}
+
+static void step_end(struct importer *i)
+{
+    struct key *k = i->taking;
+    if (i->command_count && !is_over(k)) step_add(i, k, make_step(i, needs_token(i, k)));
+    buf_clear(&i->commands);
+    i->command_count = 0;
+}
+
+/* ---- keys ---- */
+
+static void key_free(struct importer *i, struct key *k)
+{
+    while (k->first) step_drop(i, k);
+    buf_deinit(&k->name);
+    mem_free(k);
+    i->keys--;
+}
+
+static void key_begin(struct importer *i, const struct rdb_command *c)
+{
+    struct key *k = mem_zalloc(sizeof *k);
+    *k = (struct key){.kind = c->kind, .database = c->database, .name = buf_copy(c->key)};
+    k->last = &k->first;
+    i->taking = k;
+    i->keys++;
+    if (c->kind == RDB_KIND_FUNCTION) return;
+    if (i->replace) {
+        if (c->kind != RDB_KIND_STRING) put_command(i, (struct bytes[]){BYTES("DEL"), c->key}, 2);
+        return;
+    }
+    struct step *s = mem_zalloc(sizeof *s);
+    s->asks = true;
+    s->replies = 1;
+    buf_printf(&s->request, "*2\r\n$6\r\nEXISTS\r\n");
+    put_word(&s->request, c->key);
+    step_add(i, k, s);
+}
+
+/* All of it is answered, or it need not be. */
+static void key_end(struct importer *i, struct key *k)
+{
+    if (k->exists)
+        i->counts.left++;
+    else if (k->refused)
+        i->counts.refused++;
+    else
+        i->counts.written[k->kind]++;
+    key_free(i, k);
+}
+
+void importer_take(struct importer *i, const struct rdb_command *c)
+{
+    if (!i->taking && c->count) key_begin(i, c);
+    struct key *k = i->taking;
+    if (!k) return;
+    if (c->count && c->kind == RDB_KIND_FUNCTION && i->replace) {
+        put_command(i, (struct bytes[]){c->word[0], c->word[1], BYTES("REPLACE"), c->word[2]}, 4);
+    } else if (c->count) {
+        put_command(i, c->word, c->count);
+    }
+    if (!c->count || i->command_count >= STEP_COMMANDS || i->commands.size >= STEP_BYTES)
+        step_end(i);
+    if (c->count) return;
+    k->whole = true;
+    i->taking = NULL;
+    if (!k->first && !k->busy) key_end(i, k);
+}
+
+/* ---- answers ---- */
+
+/* Errors that say: not now, or nobody knows. */
+static bool may_pass(const char *error)
+{
+    static const char *const word[] = {"UNKNOWN", "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
+                                       "BUSY ",   "MASTERDOWN", "TIMEOUT"};
+    for (size_t w = 0; w < sizeof word / sizeof *word; w++)
+        if (strncmp(error, word[w], strlen(word[w])) == 0) return true;
+    return false;
+}
+
+static void send_again(struct importer *i, struct key *k, uint64_t now)
+{
+    k->next = i->again;
+    i->again = k;
+    i->again_at_ms = now + RETRY_MS;
+    i->counts.again++;
+}
+
+/* The step's last answer is here; *error: the first one that was an error. */
+static void step_answered(struct importer *i, struct key *k, int64_t integer, const char *error)
+{
+    struct step *s = k->first;
+    i->progress_ms = clock_ms();
+    if (*error && may_pass(error)) {
+        send_again(i, k, i->progress_ms);
+        return;
+    }
+    if (*error && k->kind == RDB_KIND_FUNCTION && strstr(error, "already exists")) {
+        k->exists = true;
+    } else if (*error) {
+        k->refused = true;
+        (void)snprintf(i->counts.error, sizeof i->counts.error, "key '%.*s': %s",
+                       (int)(k->name.size < 60 ? k->name.size : 60), (const char *)k->name.data,
+                       error);
+    }
+    if (s->asks && integer) k->exists = true;
+    i->counts.bytes += s->request.size;
+    k->busy = false;
+    step_drop(i, k);
+    while (k->first && is_over(k)) step_drop(i, k);
+    if (k->first)
+        wait_in_line(i, k);
+    else if (k->whole)
+        key_end(i, k);
+}
+
+static void note_error(struct conn *c, const struct client_reply *r)
+{
+    if (r->type == CLIENT_ERROR && !c->error[0])
+        (void)snprintf(c->error, sizeof c->error, "%.*s", (int)r->text.size,
+                       (const char *)r->text.data);
+    for (size_t n = 0; r->type == CLIENT_ARRAY && n < r->count; n++) note_error(c, &r->items[n]);
+}
+
+static void answer_take(struct importer *i, struct conn *c, const struct client_reply *r)
+{
+    struct key *k = c->sent[c->first];
+    note_error(c, r);
+    if (++c->answers < k->first->replies + k->selects) return;
+    c->first = (c->first + 1) % WINDOW;
+    c->count--;
+    c->answers = 0;
+    step_answered(i, k, r->type == CLIENT_INTEGER ? r->integer : 0, c->error);
+    c->error[0] = 0;
+}
+
+/* ---- connections ---- */
+
+static void conn_drop(struct importer *i, struct conn *c, uint64_t now)
+{
+    client_free(c->client);
+    c->client = NULL;
+    c->database = 0;
+    for (; c->count; c->count--, c->first = (c->first + 1) % WINDOW)
+        send_again(i, c->sent[c->first], now);
+    c->answers = 0;
+    c->error[0] = 0;
+    c->address = (c->address + 1) % i->addresses; /* another node may do better */
+    c->connect_at_ms = now + RETRY_MS;
+}
+
+static void conn_connect(struct importer *i, struct conn *c, uint64_t now)
+{
+    char error[128];
+    if (now < c->connect_at_ms) return;
+    c->client = client_connect(i->address[c->address], CONNECT_MS, error, sizeof error);
+    if (!c->client) {
+        (void)snprintf(i->counts.error, sizeof i->counts.error, "%s", error);
+        c->address = (c->address + 1) % i->addresses;
+        c->connect_at_ms = now + RETRY_MS;
+    }
+    c->heard_ms = now;
+}
+
+static struct key *next_ready(struct importer *i, uint64_t now)
+{
+    struct key *k = i->again;
+    if (k && now >= i->again_at_ms) {
+        i->again = k->next;
+        return k;
+    }
+    k = i->ready;
+    if (!k) return NULL;
+    i->ready = k->next;
+    if (!i->ready) i->ready_last = &i->ready;
+    return k;
+}
+
+static void conn_select(struct conn *c, uint64_t database)
+{
+    char number[24];
+    (void)snprintf(number, sizeof number, "%llu", (unsigned long long)database);
+    client_append(c->client, 2, (struct bytes[]){BYTES("SELECT"), bytes_str(number)});
+    c->database = database;
+}
+
+/* A share of what waits, so that all connections have some. */
+static void conn_send(struct importer *i, struct conn *c, uint64_t now)
+{
+    struct key *k;
+    unsigned share = WINDOW / 4;
+    size_t bytes = 0;
+    if (c->count == 0) c->heard_ms = now;
+    for (; share && c->count < WINDOW && bytes < STEP_BYTES && (k = next_ready(i, now)); share--) {
+        k->selects = k->database != c->database;
+        if (k->selects) conn_select(c, k->database);
+        client_append_raw(c->client, buf_bytes(&k->first->request));
+        bytes += k->first->request.size;
+        c->sent[(c->first + c->count++) % WINDOW] = k;
+    }
+    if (!client_flush(c->client)) conn_drop(i, c, now);
+}
+
+static void conn_receive(struct importer *i, struct conn *c, uint64_t now)
+{
+    const struct client_reply *r;
+    int got = client_receive(c->client, 0), parsed = 0;
+    if (got > 0) c->heard_ms = now;
+    while (c->count && (parsed = client_next(c->client, &r)) > 0) answer_take(i, c, r);
+    bool silent = c->count && now - c->heard_ms > SILENT_MS;
+    if (got < 0 || parsed < 0 || silent) conn_drop(i, c, now);
+}
+
+bool importer_run(struct importer *i, int fd)
+{
+    struct pollfd p[IMPORTER_ADDRESSES_MAX * CONNECTIONS + 1];
+    uint64_t now = clock_ms();
+    if (importer_is_idle(i)) i->progress_ms = now;
+    for (unsigned n = 0; n < i->conns; n++) {
+        struct conn *c = &i->conn[(n + i->turn) % i->conns];
+        if (!c->client) conn_connect(i, c, now);
+        if (c->client) conn_send(i, c, now);
+    }
+    i->turn++;
+    for (unsigned n = 0; n < i->conns; n++)
+        p[n] = (struct pollfd){.fd = i->conn[n].client ? client_fd(i->conn[n].client) : -1,
+                               .events = POLLIN};
+    p[i->conns] = (struct pollfd){.fd = fd, .events = POLLIN};
+    (void)poll(p, i->conns + 1, i->ready ? 0 : 5);
+    now = clock_ms();
+    for (unsigned n = 0; n < i->conns; n++)
+        if (i->conn[n].client) conn_receive(i, &i->conn[n], now);
+    return clock_ms() - i->progress_ms < STUCK_MS;
+}
+
+/* ---- life ---- */
+
+struct importer *importer_new(const char (*address)[OPTION_ADDRESS_MAX], unsigned addresses,
+                              bool replace)
+{
+    struct importer *i = mem_zalloc(sizeof *i);
+    ASSERT(addresses > 0);
+    i->addresses = addresses < IMPORTER_ADDRESSES_MAX ? addresses : IMPORTER_ADDRESSES_MAX;
+    memcpy(i->address, address, i->addresses * sizeof *address);
+    i->conns = i->addresses * CONNECTIONS;
+    for (unsigned n = 0; n < i->conns; n++) i->conn[n].address = n % i->addresses;
+    i->ready_last = &i->ready;
+    i->replace = replace;
+    i->progress_ms = clock_ms();
+    if (getrandom(&i->run, sizeof i->run, 0) != sizeof i->run) i->run = clock_ns();
+    return i;
+}
+
+static void free_all(struct importer *i, struct key *k)
+{
+    while (k) {
+        struct key *next = k->next;
+        key_free(i, k);
+        k = next;
+    }
+}
+
+void importer_free(struct importer *i)
+{
+    for (unsigned n = 0; n < i->conns; n++) {
+        struct conn *c = &i->conn[n];
+        if (c->client) conn_drop(i, c, 0);
+    }
+    if (i->taking && !i->taking->busy) key_free(i, i->taking);
+    free_all(i, i->again);
+    free_all(i, i->ready);
+    buf_deinit(&i->commands);
+    mem_free(i);
+}
+
+bool importer_is_full(const struct importer *i)
+{
+    return i->keys >= KEYS_MAX || i->bytes >= BYTES_MAX;
+}
+
+bool importer_is_idle(const struct importer *i)
+{
+    return i->keys == 0;
+}
+
+const struct importer_counts *importer_counts(const struct importer *i)
+{
+    return &i->counts;
+}

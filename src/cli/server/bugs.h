@@ -1,0 +1,24 @@
+/* The server's policy for bugs in commands (redis/command/contain.h): contains and logs failed assertions,
+ * and plants faults for tests. The callbacks run on any thread that evaluates commands. */
+#ifndef SYNOD_CLI_SERVER_BUGS_H
+#define SYNOD_CLI_SERVER_BUGS_H
+
+#include "base/log_level.h"
+#include "redis/command/contain.h"
+
+typedef void bugs_log(void *ctx, enum log_level level, const char *line);
+
+struct bugs {
+    struct containment containment; /* for node_config; points back to this struct */
+    bugs_log *log;                  /* must be thread-safe; gets a NULL ctx */
+    _Atomic int64_t logged_at_s;
+    const struct command *faulty; /* NULL: no fault is planted */
+    void (*fault)(void);
+};
+
+/* `fault` is NULL or the value of --command-fault: "assert:", "segfault:" or "overflow:", followed
+ * by a command's name in lower case. Returns false, with one line in `error`, if it is invalid.
+ * Containment is off if the environment variable SYNOD_FATAL_ASSERTIONS is 1. */
+bool bugs_init(struct bugs *b, const char *fault, bugs_log *log, char *error, size_t error_size);
+
+#endif

@@ -1,0 +1,302 @@
+#include "cli/server/security.h"
+#include "base/mem.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/random.h>
+#include <time.h>
+#include <unistd.h>
+
+#define SECRET_MIN 16 /* bytes */
+#define SECRET_MAX 1024
+#define FILE_MAX   (512u << 10)
+#define DAY_S      86400
+
+/* ---- files: 0 or a negative errno ---- */
+
+static int file_read(const char *path, struct buf *text)
+{
+    FILE *f = fopen(path, "re");
+    if (!f) return -errno;
+    text->size += fread(buf_reserve(text, FILE_MAX), 1, FILE_MAX, f);
+    int result = ferror(f) ? -errno : feof(f) ? 0 : -EFBIG;
+    fclose(f);
+    return result;
+}
+
+static int write_all(int file, struct bytes text)
+{
+    ssize_t size = write(file, text.data, text.size);
+    return size < 0 ? -errno : (size_t)size < text.size ? -ENOSPC : 0;
+}
+
+/* Whole or not at all, for its owner alone. */
+static int file_replace(const char *path, struct bytes text, bool durable)
+{
+    char fresh[PATH_MAX + 8];
+    snprintf(fresh, sizeof fresh, "%s.new", path);
+    (void)unlink(fresh);
+    int file = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | (durable ? O_DSYNC : 0), 0600);
+    if (file < 0) return -errno;
+    int result = write_all(file, text);
+    close(file);
+    return result ? result : rename(fresh, path) ? -errno : 0;
+}
+
+static int users_file(void *ctx, bool writes, struct buf *text)
+{
+    const char *path = ((struct guard *)ctx)->options->users_file;
+    return writes ? file_replace(path, buf_bytes(text), true) : file_read(path, text);
+}
+
+/* ---- the audit ---- */
+
+static bool audit_open(struct guard *g)
+{
+    int file = open(g->options->audit_file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+    if (file < 0) return false;
+    if (g->audit_file) close(g->audit_file);
+    g->audit_file = file;
+    return true;
+}
+
+static void audit_line(void *ctx, struct bytes line)
+{
+    buf_append_bytes(&((struct guard *)ctx)->audit_lines, line);
+}
+
+static void audit_write(struct guard *g)
+{
+    if (g->audit_fails) (void)write_all(g->audit_file, BYTES("\n")); /* behind a part of a line */
+    bool fails = write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
+    if (fails) g->said.audit_lost += g->audit_lines.size;
+    if (fails != g->audit_fails)
+        g->log(NULL, fails ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
+               fails ? "the audit cannot be written: its lines are lost"
+                     : "the audit is written again");
+    g->audit_fails = fails;
+    buf_deinit(&g->audit_lines);
+}
+
+/* ---- TLS, as the options and CONFIG SET have it ---- */
+
+enum { CERT, KEY, PASSWORD, CA, CRL, PROTOCOLS, CIPHERS, SUITES, CERTS, PREFERS, TLS_SETTINGS };
+
+static const char **tls_text(struct host_tls *t, size_t i)
+{
+    const char **text[] = {&t->cert_file, &t->key_file,  &t->key_password, &t->ca_file,
+                           &t->crl_file,  &t->protocols, &t->ciphers,      &t->ciphersuites};
+    return text[i];
+}
+
+/* Returns what is wrong, or NULL. */
+static const char *tls_change(struct host_tls *t, char *const *to)
+{
+    for (size_t i = 0; i < CERTS; i++)
+        if (to[i]) *tls_text(t, i) = *to[i] || i <= KEY ? to[i] : NULL;
+    if (to[CERTS]) t->client_certs = HOST_CERTS_NO;
+    while (to[CERTS] && strcasecmp(to[CERTS], server_certs_words[t->client_certs]) != 0)
+        if (t->client_certs++ == HOST_CERTS_OPTIONAL)
+            return "tls-auth-clients is yes, no or optional";
+    if (to[PREFERS]) t->clients_choose = strcasecmp(to[PREFERS], "yes") != 0;
+    if (to[PREFERS] && t->clients_choose && strcasecmp(to[PREFERS], "no") != 0)
+        return "tls-prefer-server-ciphers is yes or no";
+    if ((t->cluster || t->client_certs) && !t->ca_file)
+        return "to judge others' certificates it needs tls-ca-cert-file";
+    return NULL;
+}
+
+/* For connections from now on. False: `error` has a line, and all is as it was. */
+static bool tls_load(struct guard *g, char *const *changes, char *error, size_t error_size)
+{
+    struct host_tls t = g->options->tls;
+    const char *wrong = t.cert_file ? tls_change(&t, changes) : "this node was started without TLS";
+    if (wrong) snprintf(error, error_size, "%s", wrong);
+    return !wrong && host_tls(g->host, &t, &g->said.certificate_ends_s, error, error_size);
+}
+
+static const char *tls_get(void *ctx, size_t i)
+{
+    struct guard *g = ctx;
+    struct host_tls t = g->options->tls;
+    (void)tls_change(&t, g->tls);
+    if (i == CERTS) return server_certs_words[t.client_certs];
+    if (i == PREFERS) return t.clients_choose ? "no" : "yes";
+    return i != PASSWORD && *tls_text(&t, i) ? *tls_text(&t, i) : "";
+}
+
+static bool tls_set(void *ctx, const struct bytes *const *value, char *error, size_t error_size)
+{
+    struct guard *g = ctx;
+    char *to[TLS_SETTINGS], why[400] = "a value is too long, or no text";
+    bool good = true;
+    for (size_t i = 0; i < TLS_SETTINGS; i++) {
+        size_t size = value[i] && value[i]->size < PATH_MAX ? value[i]->size : 0;
+        to[i] = value[i] ? mem_zalloc(size + 1) : g->tls[i];
+        if (size) memcpy(to[i], value[i]->data, size);
+        good &= !value[i] || strlen(to[i]) == value[i]->size;
+    }
+    good = good && tls_load(g, to, why, sizeof why);
+    if (!good) snprintf(error, error_size, "Unable to update TLS configuration: %s", why);
+    for (size_t i = 0; i < TLS_SETTINGS; i++) {
+        if (value[i]) mem_free(good ? g->tls[i] : to[i]);
+        if (good) g->tls[i] = to[i];
+    }
+    return good;
+}
+
+static const struct node_settings tls_settings = {
+    {"tls-cert-file", "tls-key-file", "tls-key-file-pass", "tls-ca-cert-file", "tls-crl-file",
+     "tls-protocols", "tls-ciphers", "tls-ciphersuites", "tls-auth-clients",
+     "tls-prefer-server-ciphers"},
+    tls_get,
+    tls_set};
+
+/* ---- at the start ---- */
+
+static int become(const char *name)
+{
+    const struct passwd *who = getpwnam(name);
+    if (!who) return cli_fail("--user: this machine has no user '%s'", name);
+    if (getuid() == who->pw_uid ||
+        (!initgroups(name, who->pw_gid) && !setgid(who->pw_gid) && !setuid(who->pw_uid)))
+        return EXIT_DONE;
+    return cli_fail("--user: cannot become '%s': %s", name, strerror(errno));
+}
+
+/* All of the file, but for the ends of lines behind it. */
+static int secret_read(struct buf *s, const char *path)
+{
+    if (!path) return EXIT_DONE;
+    int result = file_read(path, s);
+    if (result) return cli_fail("cannot read --secret-file %s: %s", path, strerror(-result));
+    while (s->size && (s->data[s->size - 1] == '\n' || s->data[s->size - 1] == '\r')) s->size--;
+    if (s->size >= SECRET_MIN && s->size <= SECRET_MAX) return EXIT_DONE;
+    return cli_fail(
+        "a secret has %d to %d bytes; make one by: head -c 32 /dev/urandom | base64 > %s",
+        SECRET_MIN, SECRET_MAX, path);
+}
+
+static const char *address_put(char out[GUARD_ADDRESS], const char *scheme, const char *address)
+{
+    snprintf(out, GUARD_ADDRESS, "%s%s", scheme, address);
+    return out;
+}
+
+/* Whoever is let in at the peer port may read and write everything. */
+static int peer_port_settle(struct guard *g, const struct server_options *o)
+{
+    address_put(g->bind_peer, o->tls.cluster ? HOST_TLS_NODES : "", o->bind_peer);
+    if (g->secret.size || o->tls.cluster) return EXIT_DONE;
+    if (!o->protected_mode && !io_is_loopback(o->bind_peer)) {
+        g->log(NULL, LOG_LEVEL_WARN,
+               "no --secret-file, and --protected-mode no: whoever reaches the peer port "
+               "may read and write everything");
+        return EXIT_DONE;
+    }
+    if (!io_is_loopback(o->bind_peer)) {
+        if ((o->found_count > 1 || *o->join) && !io_is_loopback(o->peer))
+            return cli_fail("other machines are let in at %s only with --secret-file FILE, the "
+                            "same on all nodes (head -c 32 /dev/urandom | base64 > FILE); or, on a "
+                            "network that you trust, with --protected-mode no",
+                            o->peer);
+        snprintf(g->bind_peer, sizeof g->bind_peer, "127.0.0.1%s", strrchr(o->bind_peer, ':'));
+        g->log(NULL, LOG_LEVEL_WARN,
+               "no --secret-file: the peer port listens on loopback only, so nodes of "
+               "other machines cannot reach it");
+    } else if (o->password || o->users_file) {
+        g->log(NULL, LOG_LEVEL_WARN,
+               "no --secret-file: who is on this machine needs no password at the peer port");
+    }
+    return EXIT_DONE;
+}
+
+int guard_begin(struct guard *g)
+{
+    const struct server_options *o = g->options;
+    int status = o->user ? become(o->user) : EXIT_DONE;
+    (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+    if (status == EXIT_DONE) status = secret_read(&g->secret, o->secret_file);
+    if (status == EXIT_DONE) status = secret_read(&g->other_secret, o->other_secret_file);
+    if (status == EXIT_DONE && o->audit_file && !audit_open(g))
+        status = cli_fail("cannot write --audit-log %s: %s", o->audit_file, strerror(errno));
+    return status == EXIT_DONE ? peer_port_settle(g, o) : status;
+}
+
+/* A new one with each start. NULL: the disk is full, say. */
+static const char *rescue_make(struct guard *g)
+{
+    uint8_t random[sizeof g->rescue / 2];
+    char path[PATH_MAX];
+    if (getrandom(random, sizeof random, 0) != sizeof random) return NULL;
+    for (size_t i = 0; i < sizeof random; i++) snprintf(g->rescue + 2 * i, 3, "%02x", random[i]);
+    snprintf(path, sizeof path, "%s/rescue", g->options->data_dir);
+    return file_replace(path, bytes_str(g->rescue), false) ? NULL : g->rescue;
+}
+
+bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *error,
+                size_t error_size)
+{
+    const struct server_options *o = g->options;
+    const char *port = strrchr(o->bind_listen, ':');
+    g->host = h;
+    c->ctx = g;
+    c->settings = &tls_settings;
+    c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);
+    c->rescue = rescue_make(g);
+    c->users_file = o->users_file ? users_file : NULL;
+    c->audit = o->audit_file ? audit_line : NULL;
+    c->bind_peer = g->bind_peer;
+    c->bind_client = address_put(g->bind_client, o->tls_only ? HOST_TLS : "", o->bind_listen);
+    if (*o->bind_http)
+        c->bind_http = address_put(g->bind_http, o->tls_only ? HOST_TLS : "", o->bind_http);
+    if (o->tls_port) {
+        snprintf(g->bind_tls, sizeof g->bind_tls, HOST_TLS "%.*s:%d", (int)(port - o->bind_listen),
+                 o->bind_listen, (int)o->tls_port);
+        c->bind_tls = g->bind_tls;
+        c->tls_shift = (int)o->tls_port - atoi(port + 1);
+    }
+    return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);
+}
+
+/* ---- while it runs ---- */
+
+static void warn_of_end(struct guard *g)
+{
+    char line[128];
+    int64_t now = time(NULL), days = (g->said.certificate_ends_s - now) / DAY_S;
+    if (days >= 30 || now < g->warned_s + DAY_S) return;
+    g->warned_s = now;
+    snprintf(line, sizeof line,
+             "the certificate ends in %lld days: replace its files, and send SIGHUP",
+             (long long)days);
+    g->log(NULL, LOG_LEVEL_WARN, line);
+}
+
+void guard_turn(struct guard *g, struct node *n)
+{
+    if (g->audit_lines.size) audit_write(g);
+    if (g->said.certificate_ends_s) warn_of_end(g);
+    *node_outside(n) = g->said;
+}
+
+void guard_reopen(struct guard *g)
+{
+    const struct server_options *o = g->options;
+    char error[512];
+    if (o->audit_file && !audit_open(g))
+        g->log(NULL, LOG_LEVEL_ERROR,
+               "SIGHUP: the audit cannot be opened again, and goes on as it was");
+    if (!o->tls.cert_file) return;
+    bool good = tls_load(g, g->tls, error, sizeof error);
+    if (!good) g->log(NULL, LOG_LEVEL_ERROR, error);
+    g->log(NULL, good ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR,
+           good ? "SIGHUP: the certificates were read again"
+                : "SIGHUP: the certificates stay as they were");
+}
