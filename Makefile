@@ -64,9 +64,9 @@ soak: program
 soak-real: program
 	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)
 
-# Builds each version in tests/before/commit from this repository's history, and upgrades from it.
+# Builds each version in tests/previous_version/commit from this repository's history, and upgrades from it.
 upgrade-test: program
-	set -e; for commit in $$(cut -c1-12 tests/before/commit); do \
+	set -e; for commit in $$(cut -c1-12 tests/previous_version/commit); do \
 	    before=build/before-$$commit; \
 	    test -d $$before || git archive --prefix=$$before/ $$commit | tar -x; \
 	    $(MAKE) -C $$before program VARIANT=release; \

@@ -59,7 +59,7 @@ test('node_job_rows', executable('test_job_rows', 'test_job_rows.c', 'node_asks.
 
 foreach name : ['databases', 'guard', 'leave', 'lock_order', 'pubsub', 'users', 'versions']
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'cluster.c', planted, include_directories: test_inc,
-    dependencies: [node_dep, sim_world_dep, space_dep, cmocka], c_args: '-DBEFORE="@0@"'.format(meson.project_source_root() / 'tests/before')),
+    dependencies: [node_dep, sim_world_dep, space_dep, cmocka], c_args: '-DBEFORE="@0@"'.format(meson.project_source_root() / 'tests/previous_version')),
     suite: 'unit', timeout: 180)
 endforeach
 

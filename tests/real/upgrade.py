@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Versions live together.  upgrade.py SYNOD [--before OLDER [--only recorded]]
 
-Alone it reads a data directory that the version before wrote (tests/before). With that version's program, as `make upgrade-test` runs it, a loaded
-cluster is upgraded node by node, taken back, and upgraded for good. `--only recorded` writes tests/before anew, when its commit has changed."""
+Alone it reads a data directory that the version before wrote (tests/previous_version). With that version's program, as `make upgrade-test` runs it, a loaded
+cluster is upgraded node by node, taken back, and upgraded for good. `--only recorded` writes tests/previous_version anew, when its commit has changed."""
 import os
 import re
 import signal
