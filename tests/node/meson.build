@@ -6,19 +6,19 @@ test('topics', executable('test_topics', 'test_topics.c', include_directories: t
   suite: 'unit')
 test('wire', executable('test_wire', 'test_wire.c', include_directories: test_inc, dependencies: [node_dep, cmocka]),
   suite: 'unit')
-test('node_bulk', executable('test_bulk', 'test_bulk.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_chunking', executable('test_chunking', 'test_chunking.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit')
 test('node_identity', executable('test_identity', 'test_identity.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, cmocka]), suite: 'unit')
-test('node_past', executable('test_past', 'test_past.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_disk_rollback', executable('test_disk_rollback', 'test_disk_rollback.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_requests', executable('test_requests', 'test_requests.c', planted, 'node_asks.c', 'cluster.c', include_directories: test_inc,
+test('node_requests', executable('test_requests', 'test_requests.c', planted, 'internal_requests.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_clients', executable('test_clients', 'test_clients.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_block', executable('test_block', 'test_block.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_blocked', executable('test_blocked', 'test_blocked.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_ring', executable('test_ring', 'test_ring.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_membership', executable('test_membership', 'test_membership.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_multi', executable('test_multi', 'test_multi.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
@@ -26,13 +26,13 @@ test('node_txn', executable('test_txn', 'test_txn.c', 'cluster.c', planted, incl
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_overload', executable('test_overload', 'test_overload.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_session', executable('test_session', 'test_session.c', 'cluster.c', include_directories: test_inc,
+test('node_txn_interactive', executable('test_txn_interactive', 'test_txn_interactive.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_readonly', executable('test_readonly', 'test_readonly.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_trace', executable('test_trace', 'test_trace.c', 'cluster.c', include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_once', executable('test_once', 'test_once.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_idempotency', executable('test_idempotency', 'test_idempotency.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_expiry', executable('test_expiry', 'test_expiry.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
@@ -46,25 +46,25 @@ test('node_addresses', executable('test_addresses', 'test_addresses.c', 'cluster
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_script', executable('test_node_script', 'test_script.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
-test('node_cut', executable('test_cut', 'test_cut.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_db_snapshot', executable('test_db_snapshot', 'test_db_snapshot.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_job', executable('test_job_node', 'test_job.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_job_task', executable('test_job_task', 'test_job_task.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, worker_dep, cmocka], link_args: ['-Wl,--wrap=job_send', '-Wl,--wrap=call_group']),
   suite: 'unit', timeout: 180, env: {'JOB_WORKER': job_worker.full_path()}, depends: job_worker)
-test('node_job_rows', executable('test_job_rows', 'test_job_rows.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_job_rows', executable('test_job_rows', 'test_job_rows.c', 'internal_requests.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka],
   link_args: ['-Wl,--wrap=jobs_slow', '-Wl,--wrap=jobs_look_now']), suite: 'unit', timeout: 180)
 
-foreach name : ['databases', 'guard', 'leave', 'lock_order', 'pubsub', 'users', 'versions']
+foreach name : ['databases', 'auth', 'shutdown', 'lock_order', 'pubsub', 'users', 'versions']
   test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'cluster.c', planted, include_directories: test_inc,
     dependencies: [node_dep, sim_world_dep, space_dep, cmocka], c_args: '-DBEFORE="@0@"'.format(meson.project_source_root() / 'tests/previous_version')),
     suite: 'unit', timeout: 180)
 endforeach
 
-foreach name : ['away', 'limits', 'wide']
-  test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'node_asks.c', 'cluster.c', planted, include_directories: test_inc,
+foreach name : ['offload', 'limits', 'large_txn']
+  test('node_' + name, executable('test_' + name, 'test_' + name + '.c', 'internal_requests.c', 'cluster.c', planted, include_directories: test_inc,
     dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 endforeach
 
@@ -74,7 +74,7 @@ test('node_pops', executable('pop_explorer', 'pop_explorer.c', 'cluster.c', plan
 test('node_contain', executable('test_contain', 'test_contain.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 
-test('node_track', executable('test_track', 'test_track.c', 'cluster.c', planted, include_directories: test_inc,
+test('node_tracking', executable('test_tracking', 'test_tracking.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 
 test('node_outage', executable('test_outage', 'test_outage.c', 'cluster.c', planted, include_directories: test_inc,

@@ -2,7 +2,7 @@
  * groups of its keys and the record's, whoever dies meanwhile. Slots of a, b, c and d: 15495, 3300,
  * 7365, 11298, of four groups. */
 #include "cluster.h"
-#include "node_asks.h"
+#include "internal_requests.h"
 
 #include "redis/internal/job.h"
 #include "redis/job_record_of.h"

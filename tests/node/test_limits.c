@@ -1,7 +1,7 @@
 /* Counters that only rise, at and beyond their limits (docs/LIMITS.md), and snapshot leases. The
  * clusters start with their counters already near the limit under test. */
 #include "cluster.h"
-#include "node_asks.h"
+#include "internal_requests.h"
 
 #include "redis/acl/users.h"
 #include "ring/ring.h"

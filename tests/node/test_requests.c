@@ -1,14 +1,14 @@
 /* Commands on their way through real nodes in the simulated world: order, waiting, spreading,
  * limits, and what hostile peers may not do. */
 #include "cluster.h"
-#include "node_asks.h"
+#include "internal_requests.h"
 
 #include "node/core/clock.h"
 
 #include "base/mem.h"
 #include "node/wire/identity.h"
 #include "node/wire/wire.h"
-#include "node_asks.h"
+#include "internal_requests.h"
 #include "redis/encoding/string_value.h"
 #include "ring/slot.h"
 

@@ -2,7 +2,7 @@
  * and into the log in pieces (node/router/staged_write.c). Key a is of group 3, b and c are of others. */
 #include "cluster.h"
 #include "node/core/clock.h"
-#include "node_asks.h"
+#include "internal_requests.h"
 
 #define OK   "+OK\r\n"
 #define MANY 12000 /* members: they take long, and more than two entries */

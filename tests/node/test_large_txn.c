@@ -1,7 +1,7 @@
 /* Transactions that walk over all keys (redis/command/scan_txn.h), or copy more than an entry holds
  * (redis/internal/staged_copy.h). Keys a, b, c, d are of four groups. */
 #include "cluster.h"
-#include "node_asks.h"
+#include "internal_requests.h"
 
 #define OK "+OK\r\n"
 

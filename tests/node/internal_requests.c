@@ -1,4 +1,4 @@
-#include "node_asks.h"
+#include "internal_requests.h"
 #include "node/jobs/internal.h"
 #include "node/frontend/frontend.h"
 
