@@ -1,5 +1,5 @@
 /* A space on either engine: what each call promises, told one at a time. The random comparison is
- * in test_space_model.c. */
+ * in test_layers_model.c. */
 #include "world.h"
 #include "base/prng.h"
 
