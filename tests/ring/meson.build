@@ -4,5 +4,5 @@ test('placement', executable('test_placement', 'test_placement.c', include_direc
   dependencies: [ring_dep, cmocka]), suite: 'unit')
 test('driving', executable('test_driving', 'test_driving.c', include_directories: test_inc,
   dependencies: [ring_dep, cmocka]), suite: 'unit')
-test('levels', executable('test_levels', 'test_levels.c', include_directories: test_inc, dependencies: [ring_dep, cmocka]),
+test('shares', executable('test_shares', 'test_shares.c', include_directories: test_inc, dependencies: [ring_dep, cmocka]),
   suite: 'unit')
