@@ -2,7 +2,7 @@
 if is_variable('cli_dep')
   test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
     suite: 'unit')
-  test('cli-picture', executable('test_picture', 'test_picture.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
+  test('cli-diagram', executable('test_diagram', 'test_diagram.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
     suite: 'unit')
   test('cli-job-view', executable('test_job_view', 'test_job_view.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
     suite: 'unit')
@@ -25,32 +25,32 @@ if is_variable('synod')
   real_tests = {
     'cluster': [],
     'apps': ['--node-modules', meson.current_build_dir() / 'apps'],
-    'once': [],
+    'idempotency': [],
     'operate': [],
     'job_cli': [],
-    'guard': [],
+    'auth': [],
     'history': is_variable('synod_check') ? ['--check', synod_check] : [],
-    'bad_days': ['--clock', clock],
+    'faults': ['--clock', clock],
     'crashes': [],
-    'cuts': [],
+    'db_snapshots': [],
     'clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'dumps': [],
     'elastic': [],
     'elastic_clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'engines': [],
     'events': [],
-    'first_day': [],
+    'basic_usage': [],
     'jobs': [],
-    'jobs_days': [],
-    'jobs_deaths': [],
+    'jobs_faults': [],
+    'jobs_failover': [],
     'jobs_hostile': [],
     'memory': [],
     'outages': ['--clock', clock],
     'partitions': [],
     'queues': [],
     'scripts': [],
-    'set_back': [],
-    'snapshots': [],
+    'disk_rollback': [],
+    'snapshot_transfer': [],
     'soak': [],
     'spark': [],
     'tls': ['--node-modules', meson.current_build_dir() / 'npm'],
@@ -66,8 +66,8 @@ if is_variable('synod')
     real_tests += {'clients': real_tests['clients'] + ['--hiredis', hiredis_client]}
   endif
   # They wait much, so several run at once; but some expect an answer sooner than a busy machine may give it.
-  alone = ['bad_days', 'memory', 'partitions']
-  longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_deaths', 'jobs_days', 'job_cli', 'clients',
+  alone = ['faults', 'memory', 'partitions']
+  longest = ['elastic', 'transactions', 'cluster', 'elastic_clients', 'history', 'operate', 'jobs_failover', 'jobs_faults', 'job_cli', 'clients',
     'tls', 'witness', 'apps', 'jobs_hostile'] # are begun first
   foreach name, more : real_tests
     test('real-' + name.replace('_', '-'), python3, suite: 'real', timeout: 2700, is_parallel: name not in alone,

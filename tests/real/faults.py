@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Bad input and bad days: hostile clients and peers, damaged and full disks, lost disks, wrong use.  bad_days.py SYNOD [--clock SO]
+"""Bad input and bad days: hostile clients and peers, damaged and full disks, lost disks, wrong use.  faults.py SYNOD [--clock SO]
 
 None of it may lose an acknowledged write, end a node that should live, or leave a client without an answer."""
 import mmap

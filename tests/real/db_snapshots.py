@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Snapshots of the whole database while it works and while nodes die: the accounts' sum is right in each.  cuts.py SYNOD [--long]
+"""Snapshots of the whole database while it works and while nodes die: the accounts' sum is right in each.  db_snapshots.py SYNOD [--long]
 
 Transfers between accounts of all groups go on; a snapshot is made again and again, and read by its splits from the nodes that are named
 for them. How long replies were held is printed, not judged."""

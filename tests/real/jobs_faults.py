@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Jobs whose workers are killed, that are cancelled, that lose their snapshot or their disk's room, and all of it at random: each gives the
-exact answer once, or says why not, and leaves nothing behind.  jobs_days.py SYNOD [--long]"""
+exact answer once, or says why not, and leaves nothing behind.  jobs_faults.py SYNOD [--long]"""
 import os
 import signal
 import sys

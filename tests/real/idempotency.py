@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Exactly-once requests while nodes die: clients INCR, and EXEC over groups, with tokens, and ask again whatever fails, here and there, until they
-are answered.  once.py SYNOD [--long]
+are answered.  idempotency.py SYNOD [--long]
 
 A client knows every answer beforehand: after n of its requests that were answered its counters are n, not more and not less."""
 import itertools

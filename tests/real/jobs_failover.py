@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Jobs while nodes and owners die, stop and come back, in each state of a job: each gives the exact answer once, or says why not, and leaves
-nothing behind.  jobs_deaths.py SYNOD [--long]"""
+nothing behind.  jobs_failover.py SYNOD [--long]"""
 import os
 import sys
 import time

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What somebody who has just installed a server does with it.  first_day.py SYNOD [--long]"""
+"""What somebody who has just installed a server does with it.  basic_usage.py SYNOD [--long]"""
 import os
 import signal
 import sys

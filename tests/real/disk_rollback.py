@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Disks that go back in time, and the worst day: a majority's disks are gone for good.  set_back.py SYNOD"""
+"""Disks that go back in time, and the worst day: a majority's disks are gone for good.  disk_rollback.py SYNOD"""
 import os
 import shutil
 import subprocess

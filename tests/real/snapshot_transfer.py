@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Snapshots between nodes: newcomers that need what the log no longer has, and what can go wrong meanwhile.  snapshots.py SYNOD [--long]"""
+"""Snapshots between nodes: newcomers that need what the log no longer has, and what can go wrong meanwhile.  snapshot_transfer.py SYNOD [--long]"""
 import os
 import random
 import sys

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Who is let in: passwords, the nodes' secret, protected mode.  guard.py SYNOD"""
+"""Who is let in: passwords, the nodes' secret, protected mode.  auth.py SYNOD"""
 import os
 import pathlib
 import socket
