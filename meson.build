@@ -31,7 +31,7 @@ crypto = dependency('libcrypto')
 ssl = dependency('libssl', version: '>= 3.0')
 libm = cc.find_library('m')
 
-# Each module is a static library; a module may use those above it here (docs/ARCHITECTURE.md, layers).
+# Each module is a static library; a module may use those above it here (docs/internals/architecture.md, layers).
 subdir('src/base')
 subdir('src/paxos')
 subdir('src/ring')

@@ -57,7 +57,7 @@ groups:
         expr: max(synod_replica_ids_used_ratio) > 0.5 or max(synod_object_ids_used_ratio) > 0.5 or max(synod_user_ids_used_ratio) > 0.5
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Half of a limited supply of ids is used; INFO limits names it, and docs/LIMITS.md has the remedy."}
+        annotations: {summary: "Half of a limited supply of ids is used; INFO limits names it, and docs/reference/limits.md has the remedy."}
       - alert: SynodCertificateEnds
         expr: synod_certificate_end_timestamp_seconds - time() < 30 * 86400
         for: 1h

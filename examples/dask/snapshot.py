@@ -1,4 +1,4 @@
-"""A snapshot of synod, read by its splits from whichever node has them (docs/SNAPSHOTS.md). Nothing here knows of Dask."""
+"""A snapshot of synod, read by its splits from whichever node has them (docs/internals/snapshots.md). Nothing here knows of Dask."""
 import functools
 import itertools
 import threading

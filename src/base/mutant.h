@@ -1,4 +1,4 @@
-/* Planted bugs, for testing the tests (`make canary`; docs/TESTING.md).
+/* Planted bugs, for testing the tests (`make canary`; docs/internals/testing.md).
  *
  * MUTANT(MUTANT_X) is false, and costs nothing, in every build except those with SYNOD_MUTANTS
  * (explorer, simulator, canary), where it is true while mutant_active == MUTANT_X. It wraps single
@@ -200,7 +200,7 @@ enum mutant {
     MUTANT_ADMISSION_HOSTAGE = 262,       /* one blocked key fills the queues of available keys */
     MUTANT_ADMISSION_NO_WAKE = 263, /* the head of a queue is not woken when its key is released */
     MUTANT_TIMEOUT_CLUSTERDOWN = 264, /* every timeout is reported as a missing leader */
-    /* counters that only rise, and snapshot leases (docs/LIMITS.md) */
+    /* counters that only rise, and snapshot leases (docs/reference/limits.md) */
     MUTANT_RUN_ID_32 = 243,            /* an inner run's reference to a run is read as 32 bits */
     MUTANT_RUN_ID_UNGATED = 244,       /* long run ids are written before all nodes can read them */
     MUTANT_LOG_SEQUENCE_32 = 245,      /* the log's index takes a segment's tag for its sequence */

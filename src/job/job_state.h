@@ -1,4 +1,4 @@
-/* One job, as its owner sees it: an event in, effects out (docs/JOBS.md). Pure: no clock, memory or
+/* One job, as its owner sees it: an event in, effects out (docs/internals/jobs.md). Pure: no clock, memory or
  * message of its own; whoever drives it carries the effects out and says what became of each.
  *
  *   SUBMITTED -> CUT -> MAP -> REDUCE -> COMMITTING -> DONE        any of them -> FAILED |

@@ -1,4 +1,4 @@
-# The folders are layers. Each uses only those before it (docs/ARCHITECTURE.md); tools/layers checks that.
+# The folders are layers. Each uses only those before it (docs/internals/architecture.md); tools/layers checks that.
 node_sources = files(
   'wire/chunking.c', 'wire/identity.c', 'wire/peer_auth.c', 'wire/shared_buf.c', 'wire/wire.c',
   'core/memory_budget.c', 'core/clock.c', 'core/core.c', 'core/group_log.c', 'core/peer.c',

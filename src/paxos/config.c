@@ -1,7 +1,7 @@
 /* Who the members are, whose votes count, and the switch from one configuration to the next.
  *
  * A CONFIG entry at position i is chosen by the members before it; the configuration it carries is
- * in force above i, at once and whole (docs/PAXOS.md, P13 to P19; Lamport, Malkhi and Zhou,
+ * in force above i, at once and whole (docs/internals/paxos.md, P13 to P19; Lamport, Malkhi and Zhou,
  * "Reconfiguring a State Machine", 2010, with a window of one: nothing is proposed above an
  * unchosen one). What a machine calls its configuration is the one in force above its watermark, or
  * a younger one that it was born with.

@@ -9,7 +9,7 @@
  * Positions in (floor, chosen] are chosen and were emitted; the leader alone keeps any (a
  * follower's floor is its chosen). Those in (chosen, streamed] were accepted at ballot `follow` in
  * position order, so a commit notice of that ballot covers them; those in (streamed, last] are what
- * older ballots left, kept until overwritten (docs/PAXOS.md, P6). There is no hole up to `last`. */
+ * older ballots left, kept until overwritten (docs/internals/paxos.md, P6). There is no hole up to `last`. */
 #ifndef SYNOD_PAXOS_INTERNAL_H
 #define SYNOD_PAXOS_INTERNAL_H
 

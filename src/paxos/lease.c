@@ -1,4 +1,4 @@
-/* Leases between nodes: lease.h says what they promise; docs/PAXOS.md L1..L5 say why that suffices.
+/* Leases between nodes: lease.h says what they promise; docs/internals/paxos.md L1..L5 say why that suffices.
  * Every function is a few comparisons of clock readings, all of one machine each: no clock is ever
  * compared with another's, only rates are trusted, to within drift_ppm. (Gray and Cheriton,
  * "Leases", SOSP 1989, section 5, on clock rates.) */

@@ -25,7 +25,7 @@ struct lease_peer {
     /* as a receiver of its heartbeats */
     uint64_t heard_at;      /* when its last heartbeat came; 0: never */
     uint64_t granted_until; /* my promise to it */
-    uint32_t lost;          /* groups promised away from it; wraps (docs/LIMITS.md) */
+    uint32_t lost;          /* groups promised away from it; wraps (docs/reference/limits.md) */
     uint64_t incarnation;   /* its */
     /* as a sender of heartbeats to it */
     uint64_t seq;             /* last sent: the incarnation's tag, then a 32-bit count that wraps */

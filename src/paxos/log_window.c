@@ -20,7 +20,7 @@ struct paxos_entry *ring_entry(const struct paxos *px, uint64_t position)
 
 /* The leader has at most `window` data entries, a CONFIG entry and one barrier above what is
  * chosen, and a follower hears of each choice before it is sent what this lets in; so more than
- * that is never needed (docs/PAXOS.md, P12). */
+ * that is never needed (docs/internals/paxos.md, P12). */
 uint64_t ring_limit(const struct paxos *px)
 {
     return px->chosen + px->opt.window_entries + 3;

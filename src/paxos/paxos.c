@@ -577,7 +577,7 @@ const struct paxos_stats *paxos_stats(const struct paxos *px)
     return &px->stats;
 }
 
-/* ---- invariants (numbers: docs/PAXOS.md) ---- */
+/* ---- invariants (numbers: docs/internals/paxos.md) ---- */
 
 static void check_ring(const struct paxos *px)
 {

@@ -3,12 +3,12 @@
  * The machine sees no clock, file, thread, allocator or random source. Time, randomness and "it is
  * on disk now" arrive in events; what must be written, sent or applied leaves as effects, in the
  * order in which they were emitted. The same code therefore runs in the server, in the simulator
- * and in the explorer. (docs/PAXOS.md has the rules P1.. that the code and the tests cite; Lamport,
+ * and in the explorer. (docs/internals/paxos.md has the rules P1.. that the code and the tests cite; Lamport,
  * "Paxos Made Simple", 2001; van Renesse and Altinbuken, "Paxos Made Moderately Complex", 2015.)
  *
  * Words: position (index in the group's log, from 1), ballot, promise, accepted, chosen (a majority
  * accepted it at one ballot), valid (its base is the state it was evaluated on), leader, follower,
- * learner, witness, configuration. See docs/GLOSSARY.md.
+ * learner, witness, configuration. See docs/reference/glossary.md.
  *
  * Values are opaque handles. A handle given to the machine in an event is the machine's from then
  * on; it gives each one back exactly once, by a RELEASE effect, or by a CHOSEN effect whose
@@ -382,7 +382,7 @@ struct paxos_stats {
     uint64_t learned;   /* entries learned as chosen */
 };
 const struct paxos_stats *paxos_stats(const struct paxos *px);
-/* Walks all invariants of the state (docs/PAXOS.md), ASSERTing each. */
+/* Walks all invariants of the state (docs/internals/paxos.md), ASSERTing each. */
 void paxos_check(const struct paxos *px);
 
 #endif

@@ -1,5 +1,5 @@
 /* Rows of the cluster map as bytes: version:1, type:1, then the fields as LEB128 numbers and blobs
- * in the order in which they are written here (docs/FORMAT.md). */
+ * in the order in which they are written here (docs/internals/formats.md). */
 #include "ring/ring.h"
 
 #include <string.h>

@@ -23,7 +23,7 @@
 
 /* Versions live together by the cluster's level: what is new on the wire, in the log or on disk is
  * used only from the level on that brought it, which rises once every node says that it can, and
- * never falls. docs/FORMAT.md, "Levels", says what each has. */
+ * never falls. docs/internals/formats.md, "Levels", says what each has. */
 #define RING_LEVEL 3 /* the highest that this version knows */
 
 enum ring_node_state {
@@ -92,7 +92,7 @@ struct ring_users {
     struct bytes list; /* redis/acl/users.h; borrowed from what was decoded */
 };
 
-/* ---- rows as bytes (docs/FORMAT.md) ---- */
+/* ---- rows as bytes (docs/internals/formats.md) ---- */
 
 enum ring_row_type {
     RING_ROW_SETTINGS = 's',

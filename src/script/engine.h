@@ -1,4 +1,4 @@
-/* Runs Lua scripts and functions (docs/COMPUTE.md): one Lua 5.1 state, which a node owns and hands
+/* Runs Lua scripts and functions (docs/concepts/scripts.md): one Lua 5.1 state, which a node owns and hands
  * to its views as a struct script_runner. A run is a pure function of view and arguments: it may be
  * thrown away at any call that misses and be made again from the start, so nothing of a run is seen
  * by the next one, and nothing of it stays but compiled code.

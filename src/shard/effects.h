@@ -1,5 +1,5 @@
 /* Effects: what a command changes, as bytes. A log entry's value is a sequence of them
- * (docs/FORMAT.md); followers apply them blindly.
+ * (docs/internals/formats.md); followers apply them blindly.
  *
  *   op:1 then  PUT: key blob, value blob · DEL: key blob · TRASH: prefix blob · WIPE: nothing ·
  *              COUNT: slot:2, zigzag varint · SPLIT: group:4, at:2, config blob ·
@@ -9,7 +9,7 @@
  * (blob: LEB128 length, bytes.) Counts travel as differences, never as sums. SPLIT, SEAL and MERGE
  * are alone in their entries. A SPLIT names the new group's configuration, for replicas may know a
  * later one by then. SNAP changes nothing: each replica keeps the state behind its entry, for a
- * snapshot (docs/SNAPSHOTS.md). */
+ * snapshot (docs/internals/snapshots.md). */
 #ifndef SYNOD_SHARD_EFFECTS_H
 #define SYNOD_SHARD_EFFECTS_H
 

@@ -1,4 +1,4 @@
-/* How a group's state is laid out as ordered keys (docs/FORMAT.md, "Engine keys"). All of a slot's
+/* How a group's state is laid out as ordered keys (docs/internals/formats.md, "Engine keys"). All of a slot's
  * keys are one range, so that a group, a slot that moves, a snapshot and a drop are ranges.
  *
  *   slot 0 0x01 suffix              a row of the cluster map: group 0 alone has them

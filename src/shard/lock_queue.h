@@ -1,4 +1,4 @@
-/* The requests that wait for locks in one group, in the memory of the group's leader (docs/TXN.md,
+/* The requests that wait for locks in one group, in the memory of the group's leader (docs/internals/two-phase-commit.md,
  * "Waiting for locks"). The queue keeps new transactions from starving a request that waits.
  *
  * A waiting request has a *claim* on its keys. A claim is not a lock and protects no data. It only

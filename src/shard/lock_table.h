@@ -1,5 +1,5 @@
 /* Who has which keys of a group locked: transactions over several groups, in the memory of the
- * group's leader (docs/TXN.md). Commands of one group hold no locks; they only ask whether a key is
+ * group's leader (docs/internals/two-phase-commit.md). Commands of one group hold no locks; they only ask whether a key is
  * free, and wait holding nothing. The order of waiting requests is kept in shard/lock_queue.h.
  *
  * An owner is *open* while its coordinator still collects locks and evaluates, *prepared* once its

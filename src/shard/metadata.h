@@ -1,5 +1,5 @@
 /* A replica's record in the engine: its birth certificate, and all that is known of it before
- * anything else of it is read (docs/FORMAT.md, "Applied record"). Every flush writes it anew with
+ * anything else of it is read (docs/internals/formats.md, "Applied record"). Every flush writes it anew with
  * what it flushes; the functions here write it when there is no shard to flush: a replica is born,
  * dropped, or begins to be installed.
  *

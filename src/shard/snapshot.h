@@ -1,5 +1,5 @@
 /* Snapshots: one replica's state at a position, whole, as chunks of sorted keys for another replica
- * of the group (docs/FORMAT.md, "Snapshot").
+ * of the group (docs/internals/formats.md, "Snapshot").
  *
  * The source is the engine's state at shard->flushed, which an iterator keeps: the shard goes on
  * applying and flushing, and may be freed. The header is the applied record of that state.

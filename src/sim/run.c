@@ -93,7 +93,7 @@ static void draw_elastic(struct sim *s)
     SIM_COUNT(s, elastic);
 }
 
-/* In three runs of eight the counters start just below 2^16, 2^31 or 2^32 (docs/LIMITS.md). A short
+/* In three runs of eight the counters start just below 2^16, 2^31 or 2^32 (docs/reference/limits.md). A short
  * distance lets slow counters cross, such as restarts; a long one lets fast ones cross in mid-run.
  * The dice are a hash of the seed, so that the other runs are the same as without this knob. */
 static void draw_age(struct sim *s)
@@ -208,7 +208,7 @@ static void run_for(struct sim *s, uint64_t time)
 }
 
 /* A replica in the midst of an install votes, and has no state to go on with: its group can spare
- * nobody until it is done (docs/GUARANTEES.md). */
+ * nobody until it is done (docs/concepts/guarantees.md). */
 static bool somebody_installs(struct sim *s)
 {
     struct node_group_view v;

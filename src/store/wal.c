@@ -329,7 +329,7 @@ static bool nothing_queued(const struct log *l)
     return !l->flying_count && list_empty(&l->sealed) && (!l->fill || !l->fill->count);
 }
 
-/* When to write a beat so that what is on disk is proven to be (docs/FORMAT.md, the window);
+/* When to write a beat so that what is on disk is proven to be (docs/internals/formats.md, the window);
  * UINT64_MAX: it is. */
 static uint64_t idle_beat_at(const struct log *l)
 {

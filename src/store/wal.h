@@ -1,4 +1,4 @@
-/* One log for all groups of a node: what paxos must not forget (docs/FORMAT.md has the bytes).
+/* One log for all groups of a node: what paxos must not forget (docs/internals/formats.md has the bytes).
  *
  * Segments of fixed size, preallocated and recycled, written through struct io with durable writes
  * only. Appends of a turn are gathered and leave as one block-aligned write (group commit without
@@ -82,7 +82,7 @@ uint64_t log_append(struct log *l, const struct log_record *r);
 void log_turn(struct log *l);
 /* When (io_now) log_turn should be called even if nothing happens; UINT64_MAX: never. A beat a few
  * ms after the last write narrows the window in which damage looks like a torn write
- * (docs/FORMAT.md), and a full disk is tried again each second. */
+ * (docs/internals/formats.md), and a full disk is tried again each second. */
 uint64_t log_deadline(const struct log *l);
 uint64_t log_synced(const struct log *l);
 uint64_t log_appended(const struct log *l);

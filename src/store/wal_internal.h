@@ -25,7 +25,7 @@
 #define LOG_BLOCK_BYTES    (4u << 20) /* a block grows to this, unless one record is larger */
 #define LOG_BLOCK_KEEP     (2u << 20) /* a larger buffer is given back after its write */
 #define LOG_IDLE_NS                                                                                \
-    5000000u /* idle for so long: prove the last write (docs/FORMAT.md, the window) */
+    5000000u /* idle for so long: prove the last write (docs/internals/formats.md, the window) */
 #define LOG_RETRY_NS     1000000000u /* between attempts to make a segment on a full disk */
 #define LOG_COLD_ENTRIES 32u         /* a group with at most these many live entries, */
 #define LOG_COLD_BYTES   (16u << 10) /* and bytes, is moved to the tail instead of being flushed */

@@ -1,5 +1,5 @@
 /* The bytes of the log on disk: segment headers, blocks (one group-commit write each) and records.
- * Pure: bytes in, facts out; docs/FORMAT.md has the layout byte by byte and the rule that tells a
+ * Pure: bytes in, facts out; docs/internals/formats.md has the layout byte by byte and the rule that tells a
  * torn tail from corruption. */
 #ifndef SYNOD_STORE_WAL_RECORD_H
 #define SYNOD_STORE_WAL_RECORD_H

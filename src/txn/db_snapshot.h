@@ -1,5 +1,5 @@
 /* A cut of the whole database, as its coordinator makes it: an event in, effects out
- * (docs/SNAPSHOTS.md). Pure, as txn/twopc.h is.
+ * (docs/internals/snapshots.md). Pure, as txn/twopc.h is.
  *
  *   FREEZE all groups -> all are held, and their slots are all slots, each once
  *   -> SNAP in each group's log -> all are chosen
@@ -10,7 +10,7 @@
  * leaves holds, which run out, and states that are kept, which have a time of their own.
  *
  * What is prepared in the cut (Gray and Lamport, "Consensus on Transaction Commit", 2006, as
- * docs/TXN.md has it): a transaction is in it if the cut has its decision, or a record of it in
+ * docs/internals/two-phase-commit.md has it): a transaction is in it if the cut has its decision, or a record of it in
  * every group that it writes to (cut_resolve). */
 #ifndef SYNOD_TXN_DB_SNAPSHOT_H
 #define SYNOD_TXN_DB_SNAPSHOT_H

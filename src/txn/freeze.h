@@ -1,4 +1,4 @@
-/* What a group's leader holds back while a cut of the whole database is made (docs/SNAPSHOTS.md):
+/* What a group's leader holds back while a cut of the whole database is made (docs/internals/snapshots.md):
  * every reply, of reads too. It evaluates and replicates as ever. Pure; the caller says what time
  * it is (ns, never falling).
  *

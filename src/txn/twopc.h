@@ -1,5 +1,5 @@
 /* A try of a transaction over several groups, as its coordinator sees it: an event in, effects out
- * (docs/TXN.md). Pure: no clock, memory, or message of its own; whoever drives it carries the
+ * (docs/internals/two-phase-commit.md). Pure: no clock, memory, or message of its own; whoever drives it carries the
  * effects out and says what became of each.
  *
  * Two-phase commit in which no role is a process: who is prepared is a row of its group, what was

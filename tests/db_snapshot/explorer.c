@@ -10,7 +10,7 @@
  *
  *   1  writes x in group 0, and, told so, y in group 1
  *   2  reads x; if it is there writes z in group 1
- *   T  a transaction that writes to both groups (docs/TXN.md; its coordinator may vanish)
+ *   T  a transaction that writes to both groups (docs/internals/two-phase-commit.md; its coordinator may vanish)
  *   3  told that T is committed, writes u in group 1
  *   4  reads what T wrote in group 0; if it is there writes v in group 1
  *   5  the same the other way: w in group 0
@@ -22,7 +22,7 @@
  *            [--attempts N] [--early 1] [--mutant N] [--max-states N]
  *
  * --early: each group's SNAP is asked for once it alone is frozen. That finds nothing: what counts
- * is that a group holds from its SNAP until all SNAPs are chosen (docs/SNAPSHOTS.md). Exit status:
+ * is that a group holds from its SNAP until all SNAPs are chosen (docs/internals/snapshots.md). Exit status:
  * 0 nothing found, 1 found (the path is printed), 2 usage or memory. */
 #include "../explore.h"
 

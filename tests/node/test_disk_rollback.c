@@ -1,4 +1,4 @@
-/* Disks that go back in time: the node's peers know what it has forgotten (docs/PAXOS.md, P20). */
+/* Disks that go back in time: the node's peers know what it has forgotten (docs/internals/paxos.md, P20). */
 #include "cluster.h"
 
 #include "base/mem.h"
@@ -213,7 +213,7 @@ TEST(a_lone_survivor_goes_on_when_the_operator_says_so)
 /* ---- replicas that have applied something else ---- */
 
 /* As if it had once applied another entry: the trail's sum is the 8 bytes from 72 on of the applied
- * record (docs/FORMAT.md). */
+ * record (docs/internals/formats.md). */
 static void spoil_trail(struct cluster *c, uint32_t node, uint32_t group)
 {
     struct engine *e = engine_mem_open(c->member[node].disk);

@@ -8,7 +8,7 @@
  * With --leases there is also time: it passes by one unit, heartbeats are sent and answered (as
  * messages, so they too arrive late or never), and leaders hand over or resign.
  *
- * Checked in every world: P-numbers are those of docs/PAXOS.md.
+ * Checked in every world: P-numbers are those of docs/internals/paxos.md.
  *   one value per ballot and position (P3); what anybody takes as chosen was accepted by a
  * majority, on disk, at one ballot, and no position has two such values (agreement); valid or not
  * is what the fold of chosen entries says, equal on all replicas (P7); promises survive restarts
@@ -116,7 +116,7 @@ struct force {
 };
 
 /* Is what was accepted there chosen? Only a proposer that counts the votes of the configuration in
- * force can come to know; what others accepted is no vote for it (docs/PAXOS.md, P15). */
+ * force can come to know; what others accepted is no vote for it (docs/internals/paxos.md, P15). */
 static bool is_choice(int b, uint64_t p, uint32_t config)
 {
     return w->accepted[b][p] && w->under[b][p] == config && majority(w->accepted[b][p], config);

@@ -7,7 +7,7 @@ foreach name, sources : {'trace': ['test_trace.c'], 'reconfig': ['test_reconfig.
     dependencies: [paxos_dep, cmocka]), suite: 'unit', timeout: 300)
 endforeach
 
-# Storms and duels that must fail with a planted bug; the explorer (docs/TESTING.md).
+# Storms and duels that must fail with a planted bug; the explorer (docs/internals/testing.md).
 paxos_hunt = executable('paxos_hunt', 'hunt.c', 'cluster.c', 'storm.c', 'duel.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep])
 paxos_explorer = executable('paxos_explorer', 'explorer.c', 'explorer_search.c', include_directories: paxos_test_incs,
@@ -22,7 +22,7 @@ paxos_trace_mutants = executable('paxos_trace_mutants', 'test_trace.c', 'mutant_
 paxos_reconfig_mutants = executable('paxos_reconfig_mutants', 'test_reconfig.c', 'mutant_env.c', include_directories: paxos_test_incs,
   dependencies: [paxos_mutants_dep, cmocka])
 
-# Exhaustive at the bounds of docs/PAXOS.md.
+# Exhaustive at the bounds of docs/internals/paxos.md.
 test('paxos explorer', paxos_explorer, args: ['--fetches', '0'], suite: 'explorer', timeout: 900)
 test('paxos explorer catch-up', paxos_explorer, args: ['--crashes', '0', '--dups', '0'], suite: 'explorer', timeout: 300)
 test('paxos explorer resignation', paxos_explorer, args: ['--handovers', '1', '--data', '0', '--dups', '0', '--fetches', '0'],

@@ -231,7 +231,7 @@ TEST(transfer_moves_leadership_without_waiting_for_a_lease)
     }
 }
 
-/* ---- reconfiguration (docs/PAXOS.md, P13 to P19) ---- */
+/* ---- reconfiguration (docs/internals/paxos.md, P13 to P19) ---- */
 
 TEST(members_change_at_random_under_random_faults_and_the_group_goes_on)
 {

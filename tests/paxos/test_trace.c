@@ -1,4 +1,4 @@
-/* The machine's rules, one test a rule (docs/PAXOS.md has the numbers): an event goes in, the trace
+/* The machine's rules, one test a rule (docs/internals/paxos.md has the numbers): an event goes in, the trace
  * of effects is compared. */
 #include "node.h"
 #include "base/prng.h"

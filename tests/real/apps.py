@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Job libraries and their like, unmodified (docs/APPLICATIONS.md): a node is killed and a group moved while they work.
+"""Job libraries and their like, unmodified (docs/reference/compatibility.md): a node is killed and a group moved while they work.
 apps.py SYNOD [--node-modules DIR] [--long]     --long: all of them, as `make apps` does; else BullMQ, Sidekiq and Celery."""
 import os
 import re
@@ -62,7 +62,7 @@ def attempt(env, name):
 
 
 def does_each_job_once(name):
-    """A command that is at its leader just as that dies may or may not be done (docs/GUARANTEES.md), and what a library then does is its own affair:
+    """A command that is at its leader just as that dies may or may not be done (docs/concepts/guarantees.md), and what a library then does is its own affair:
     only such a run may fail, and is repeated."""
     def test(env):
         for _ in range(TRIES):

@@ -166,7 +166,7 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
     r.close()
 
     def scanned():
-        """By a client that has met no MOVED, while no leadership moves: else it leaves masters out (docs/CONNECT.md)."""
+        """By a client that has met no MOVED, while no leadership moves: else it leaves masters out (docs/how-to/connect.md)."""
         before, fresh = c.leaders(), RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", n.port) for n in c.nodes], socket_timeout=15)
         found = set(fresh.scan_iter("c:*"))
         fresh.close()

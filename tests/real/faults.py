@@ -305,7 +305,7 @@ def strangers_at_the_peer_port_are_refused_and_change_nothing(env):
             for _ in range(10):
                 peer_says(node, hello)
             expect(1 <= node.said().count("it is of another cluster") < 10, "every refusal was logged, or none")
-            expect(hello[6:8] == b"\x01\x09", "type and version are where FORMAT.md has them", hello[:16])
+            expect(hello[6:8] == b"\x01\x09", "type and version are where docs/internals/formats.md has them", hello[:16])
             expect(peer_says(node, hello[:7] + b"\x01" + hello[8:]) == b"", "a frame of version 1 ends the connection")
             for _ in range(40):
                 at = choose.randrange(4, len(hello))
@@ -436,7 +436,7 @@ def a_directory_of_another_format_is_refused(env):
 # ---- disks ----
 
 def blocks(path):
-    """Offsets of the blocks in a segment (docs/FORMAT.md), in order, those of its present life only."""
+    """Offsets of the blocks in a segment (docs/internals/formats.md), in order, those of its present life only."""
     with open(path, "rb") as f, mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ) as m:
         if m[:8] != b"SYNODLOG":
             return 0, []

@@ -163,7 +163,7 @@ NOT_DONE = ("TRYAGAIN", "CLUSTERDOWN", "OOM", "MOVED", "ERR", "WRONGTYPE")
 
 
 def outcome(reply):
-    """'done', 'not done' or 'unknown': what docs/GUARANTEES.md says a reply (or an exception) tells of a write."""
+    """'done', 'not done' or 'unknown': what docs/concepts/guarantees.md says a reply (or an exception) tells of a write."""
     if isinstance(reply, Err):
         return "not done" if reply.startswith(NOT_DONE) else "unknown"
     return "unknown" if isinstance(reply, BaseException) else "done"

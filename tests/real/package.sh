@@ -1,5 +1,5 @@
 #!/bin/bash
-# Three machines of a bare Debian with systemd, in namespaces, are set up from the package alone by the very lines of docs/OPERATIONS.md.
+# Three machines of a bare Debian with systemd, in namespaces, are set up from the package alone by the very lines of docs/how-to/operate.md.
 # package.sh SYNOD.DEB, as root. BARE names a root that debootstrap has made before.
 set -eu
 [ -n "${INSIDE:-}" ] || INSIDE=1 exec unshare --mount --cgroup --pid --fork --mount-proc "$0" "$@" # whatever is started ends with it

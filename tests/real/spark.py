@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What spark-redis, Flink's Bahir sink and cluster clients send, one by one, and the replies they expect (docs/CONNECT.md).  spark.py SYNOD"""
+"""What spark-redis, Flink's Bahir sink and cluster clients send, one by one, and the replies they expect (docs/how-to/connect.md).  spark.py SYNOD"""
 import os
 import re
 import sys
@@ -10,7 +10,7 @@ sys.dont_write_bytecode = True  # the source tree stays as it is
 from harness import Err, expect, main, scenario, until
 
 SLOTS = 16384
-PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/CONNECT.md")
+PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/how-to/connect.md")
 # Each command beyond the connection's that these send, with arguments that would do.
 WANTED = {
     "GET": ("k",), "SET": ("k", "v"), "SETEX": ("k", 9, "v"), "EXPIRE": ("k", 9), "TYPE": ("k",), "SCAN": (0,),

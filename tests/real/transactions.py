@@ -79,7 +79,7 @@ def ballots(c, keys):
 
 def dialogue(env, peer, c, seed, steps, keys, coarse):
     """Two connections to each say the same and hear the same. Returns how often an EXEC was nil and that of Redis was not: a leader has changed,
-    which ends what was watched, or WATCH is coarse: what one entry was about counts as written by it, if it wrote anything (docs/TXN.md)."""
+    which ends what was watched, or WATCH is coarse: what one entry was about counts as written by it, if it wrote anything (docs/internals/two-phase-commit.md)."""
     rng = random.Random(env.rng.random())
     theirs = [peer.conn() for _ in range(3)]
     ours = [c.nodes[(seed + i) % 3].conn() for i in range(3)]

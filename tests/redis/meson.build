@@ -12,7 +12,7 @@ test('redis_differential', find_program('python3'), args: [files('differential.p
 # Every command against every type and encoding, in each key position.
 test('redis_matrix', find_program('python3'), args: [files('matrix.py'), redis_drive], suite: 'unit', timeout: 300)
 
-# Prints docs/COMMANDS.md; with its path as argument, checks that it is up to date.
+# Prints docs/reference/commands.md; with its path as argument, checks that it is up to date.
 redis_reference = executable('redis_reference', 'reference.c', dependencies: redis_dep)
 test('redis_reference', redis_reference, args: meson.project_source_root() / 'docs' / 'COMMANDS.md', suite: 'unit')
 

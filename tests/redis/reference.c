@@ -41,11 +41,11 @@ static int check(const char *path, struct bytes page)
     size_t size = f ? fread(text, 1, sizeof text, f) : 0;
     if (f) fclose(f);
     if (bytes_equal(page, bytes_of(text, size))) {
-        printf("ok docs/COMMANDS.md is what the command table says\n");
+        printf("ok docs/reference/commands.md is what the command table says\n");
         return 0;
     }
-    printf("not ok docs/COMMANDS.md is what the command table says\n");
-    printf("  %s is %s; redis_reference > docs/COMMANDS.md writes it\n", path,
+    printf("not ok docs/reference/commands.md is what the command table says\n");
+    printf("  %s is %s; redis_reference > docs/reference/commands.md writes it\n", path,
            f ? "out of date" : "not there");
     return 1;
 }

@@ -1,4 +1,4 @@
-# The explorer, with the bugs that it must find planted in what it explores (docs/TESTING.md).
+# The explorer, with the bugs that it must find planted in what it explores (docs/internals/testing.md).
 txn_explorer = executable('txn_explorer', 'explorer.c', 'explorer_group.c', 'explorer_end.c', 'explorer_search.c',
   files('../../src/txn/twopc.c', '../../src/redis/internal/participant.c'), c_args: '-DSYNOD_MUTANTS', include_directories: [test_inc, inc],
   dependencies: [redis_dep, view_dep, base_dep])

@@ -1,4 +1,4 @@
-/* The classifier, a row a case: what is on disk, whether it opens, and where it was cut. FORMAT.md,
+/* The classifier, a row a case: what is on disk, whether it opens, and where it was cut. docs/internals/formats.md,
  * "Torn or corrupt". */
 #include "test.h"
 

@@ -1,4 +1,4 @@
-/* Disks that go back in time, and other losses of memory (docs/PAXOS.md, P20). Each node has on
+/* Disks that go back in time, and other losses of memory (docs/internals/paxos.md, P20). Each node has on
  * disk the last life of every other that it speaks to, before it does; so it knows one that has
  * forgotten it, and refuses it. Who is refused takes part no more. Where its groups go on without
  * it, its data is set aside and an empty node joins in its place. */

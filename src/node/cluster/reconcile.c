@@ -249,7 +249,7 @@ static void run_split(void *ctx, struct view *v)
     view_split(v, g->row.split_id, g->row.split_at);
 }
 
-/* Who is prepared, or decided, is so in one group of this name (docs/TXN.md). */
+/* Who is prepared, or decided, is so in one group of this name (docs/internals/two-phase-commit.md). */
 static void toward_split(struct group *g)
 {
     if (g->alone_at || txn_quiet_in_turn(g)) reconcile_alone(g, run_split);

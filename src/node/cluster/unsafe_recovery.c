@@ -3,7 +3,7 @@
  *
  * The survivor's record gets a configuration of itself alone, as if an entry born at a ballot far
  * above all had set it. At its next start it asks a quorum of this configuration, which is itself,
- * and so chooses all that it had accepted (docs/PAXOS.md, P4), acknowledged or not. The others'
+ * and so chooses all that it had accepted (docs/internals/paxos.md, P4), acknowledged or not. The others'
  * votes count no more (P16), and replica ids that they may have given out are not used again. Its
  * first configuration entry overtakes the cluster map (reconcile.c), which makes the others drop
  * what they have, should they come back, and new replicas be made. */

@@ -4,7 +4,7 @@
  * become calls.
  *
  * For `work` and `front`. It promises: all or nothing, strictly serializable, and no key stays
- * locked whoever dies (docs/TXN.md). */
+ * locked whoever dies (docs/internals/two-phase-commit.md). */
 #ifndef SYNOD_NODE_COORDINATOR_COORDINATOR_H
 #define SYNOD_NODE_COORDINATOR_COORDINATOR_H
 

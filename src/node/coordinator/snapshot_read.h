@@ -1,5 +1,5 @@
 /* Reading a snapshot on a node that has it: a range of its slots, piece by piece, for
- * whoever computes on it (docs/SNAPSHOTS.md). A stream is one reader's. */
+ * whoever computes on it (docs/internals/snapshots.md). A stream is one reader's. */
 #ifndef SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
 #define SYNOD_NODE_COORDINATOR_SNAPSHOT_READ_H
 

@@ -1,4 +1,4 @@
-/* The coordinator's queue for contended keys (docs/TXN.md, "Overload").
+/* The coordinator's queue for contended keys (docs/internals/two-phase-commit.md, "Overload").
  *
  * Each key has at most one owner per node: a running transaction that writes it. A transaction that
  * needs an owned key waits in that key's FIFO before it takes any lock. So the leaders see a few

@@ -1,5 +1,5 @@
 /* Transactions whose coordinator is gone, or does not go on: the leaders of their groups ask each
- * other, and end them (docs/TXN.md). */
+ * other, and end them (docs/internals/two-phase-commit.md). */
 #include "node/coordinator/coordinator.h"
 #include "base/assert.h"
 #include "base/mem.h"

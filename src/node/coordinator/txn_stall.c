@@ -1,5 +1,5 @@
 /* A transaction must not keep keys locked in healthy groups while it waits for one group that does
- * not answer, because that group has no leader or a key stays locked there (docs/TXN.md, "Waiting
+ * not answer, because that group has no leader or a key stays locked there (docs/internals/two-phase-commit.md, "Waiting
  * for locks"). The coordinator aborts such an attempt. This is allowed only before PREPARE or APPLY
  * is sent (guard G2).
  *

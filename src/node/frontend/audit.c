@@ -1,4 +1,4 @@
-/* Who looks on: the audit's lines of JSON (docs/SECURITY.md), and MONITOR. Both see what this
+/* Who looks on: the audit's lines of JSON (docs/how-to/secure.md), and MONITOR. Both see what this
  * node's clients ask, when it has passed the gate, and never a password. */
 #include "node/frontend/server_commands.h"
 

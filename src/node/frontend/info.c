@@ -298,7 +298,7 @@ static unsigned long long ppm(uint64_t used, uint64_t limit)
     return used >= limit ? 1000000 : (unsigned long long)((double)used / (double)limit * 1e6);
 }
 
-/* The counters that can run out (docs/LIMITS.md), each for the group that has used most. Object ids
+/* The counters that can run out (docs/reference/limits.md), each for the group that has used most. Object ids
  * are known only for the groups that have a replica on this node. */
 static void info_limits(struct node *n, struct buf *out)
 {

@@ -1,4 +1,4 @@
-/* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/SNAPSHOTS.md). What there is
+/* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/internals/snapshots.md). What there is
  * is said by rows in group 0; what is in it, by the states that this node keeps (snapshot_pin.c). */
 #include "node/coordinator/snapshot_read.h"
 #include "base/mem.h"

@@ -1,5 +1,5 @@
 /* work: jobs on nodes, for `front` and the turn; a result appears once, whole, whoever dies
- * (docs/JOBS.md): what the owner of jobs, the nodes that run their tasks and the commands of
+ * (docs/internals/jobs.md): what the owner of jobs, the nodes that run their tasks and the commands of
  * clients say to each other.
  *
  *   owner.c     the leader of group 0 owns all jobs: which there are, and what they hear

@@ -14,7 +14,7 @@
 #define ENTRIES_MAX 1024
 
 /* A replica may be bound to the ballot of one that is no more, while its node lives and its
- * heartbeats go on: nobody would ever say that the ballot is dead (docs/PAXOS.md, P9), and who
+ * heartbeats go on: nobody would ever say that the ballot is dead (docs/internals/paxos.md, P9), and who
  * missed the hand-over follows a leader that is no more. Its node's own word says it: it has a
  * later replica, or a full report that came after the promise names none. One that comes back, for
  * its death was cut short, never leads at a ballot from before (P3). */

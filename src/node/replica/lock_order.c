@@ -1,4 +1,4 @@
-/* The rules for requests that wait for locks at a group's leader (docs/TXN.md, "Waiting for
+/* The rules for requests that wait for locks at a group's leader (docs/internals/two-phase-commit.md, "Waiting for
  * locks"): their order, when their claims stall, and when they abort a reader. The data structures
  * are in shard/lock_table.h and shard/lock_queue.h. */
 #include "base/mutant.h"

@@ -1,4 +1,4 @@
-/* The order in which requests that wait for locks proceed at a group's leader (docs/TXN.md,
+/* The order in which requests that wait for locks proceed at a group's leader (docs/internals/two-phase-commit.md,
  * "Waiting for locks"). Used on the event loop only.
  *
  * A request that may wait for locks has one `struct lock_claim *`, at first NULL. These functions

@@ -84,7 +84,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
 }
 
 /* Where a snapshot jumped over them, the log may have entries that were accepted and never chosen:
- * a peer that fetches may not be given them (docs/PAXOS.md, what the node owes). */
+ * a peer that fetches may not be given them (docs/internals/paxos.md, what the node owes). */
 void group_trust_log(struct group *g)
 {
     if (!MUTANT(MUTANT_LOG_TRUSTED)) log_set_floor(g->node->log, g->id, g->installed + 1);

@@ -154,7 +154,7 @@ void group_set_floor(struct group *g)
 /* The engine may not know more than this node's own log: what was applied because others have it on
  * disk, while our write of it is still under way, waits. Else a crash could leave, at a position
  * that the engine covers, only an entry of an older ballot in the log, and it would be served to
- * peers as chosen (docs/PAXOS.md, what the node owes). */
+ * peers as chosen (docs/internals/paxos.md, what the node owes). */
 bool group_log_covers(const struct group *g)
 {
     const struct node *n = g->node;

@@ -1,5 +1,5 @@
 /* A cut of the whole database at the leader of one of its groups: what is held, until when, and
- * what is said of that (txn/freeze.h, redis/internal/db_snapshot.h, docs/SNAPSHOTS.md). */
+ * what is said of that (txn/freeze.h, redis/internal/db_snapshot.h, docs/internals/snapshots.md). */
 #include "node/replica/replica.h"
 #include "base/mutant.h"
 

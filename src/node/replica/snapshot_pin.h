@@ -1,5 +1,5 @@
 /* Pinned states: a replica's data as of one log position, kept for a database snapshot
- * (docs/SNAPSHOTS.md). Used on the event loop only. */
+ * (docs/internals/snapshots.md). Used on the event loop only. */
 #ifndef SYNOD_NODE_REPLICA_SNAPSHOT_PIN_H
 #define SYNOD_NODE_REPLICA_SNAPSHOT_PIN_H
 

@@ -1,5 +1,5 @@
 /* How large frames travel on a connection between nodes: in pieces, so that small frames,
- * heartbeats and votes above all, pass between (docs/FORMAT.md, "Between nodes").
+ * heartbeats and votes above all, pass between (docs/internals/formats.md, "Between nodes").
  *
  * A connection carries one large frame at a time, and its out-buffer holds BULK_AHEAD bytes of
  * such, and a piece, at most; the rest waits here. Frames of one `order` arrive in the order in

@@ -1,5 +1,5 @@
 /* Who this node is: the one thing that cannot be rebuilt from peers. File "identity", four
- * checksummed copies of one block each; a start needs two good copies (docs/FORMAT.md). */
+ * checksummed copies of one block each; a start needs two good copies (docs/internals/formats.md). */
 #ifndef SYNOD_NODE_WIRE_IDENTITY_H
 #define SYNOD_NODE_WIRE_IDENTITY_H
 
@@ -9,7 +9,7 @@
 /* The lives of a data directory. Each start begins one, with a number and a random id, which is on
  * disk before the node says a word; whoever it speaks to has it on disk before it takes anything
  * from it. Who comes back and does not know a life that another node knows has forgotten it: its
- * disk was set back to a copy, and what it promised since is gone (docs/PAXOS.md, P20). A number
+ * disk was set back to a copy, and what it promised since is gone (docs/internals/paxos.md, P20). A number
  * alone would not do: the copy's next start takes it again. */
 #define IDENTITY_LIVES    32
 #define IDENTITY_JOIN_MAX 1000

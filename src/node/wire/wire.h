@@ -1,4 +1,4 @@
-/* wire: frames between nodes (docs/FORMAT.md, "Between nodes"), large ones in pieces (chunking.h), and
+/* wire: frames between nodes (docs/internals/formats.md, "Between nodes"), large ones in pieces (chunking.h), and
  * who a node is (identity.h). For every room; it knows no node, and trusts no byte.
  *
  *   size:4 of what follows the header · magic:2 "sy" · type:1 · version:1 · checksum:8 (XXH3 of

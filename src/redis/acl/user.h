@@ -1,5 +1,5 @@
 /* A user and its rights, in the rules of Redis 7's ACL; databases as Valkey has them
- * (docs/SECURITY.md). Passwords are never seen here, only their SHA-256. user.c reads and writes
+ * (docs/how-to/secure.md). Passwords are never seen here, only their SHA-256. user.c reads and writes
  * rules, check.c judges by them. */
 #ifndef SYNOD_REDIS_ACL_USER_H
 #define SYNOD_REDIS_ACL_USER_H

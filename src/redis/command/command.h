@@ -1,4 +1,4 @@
-/* The command table: data from which dispatch, COMMAND, HELP and docs/COMMANDS.md are made.
+/* The command table: data from which dispatch, COMMAND, HELP and docs/reference/commands.md are made.
  *
  * A data command is a pure function over a view (shard/view.h): check arguments, look up, check,
  * act, reply. Every check comes before the first write, so that an error leaves no trace. After any

@@ -7,7 +7,7 @@
  *   SYNOD ONCE token request...   request: a command that writes, with its arguments; or SYNOD EXEC
  *                                 and what follows it (redis/command/multi.h)
  *
- * The row (shard/key_layout.h, 'o'; docs/FORMAT.md) holds an expiry, a fingerprint, the RESP version, the
+ * The row (shard/key_layout.h, 'o'; docs/internals/formats.md) holds an expiry, a fingerprint, the RESP version, the
  * owner (user and database) and the reply. Only the owner gets the reply. The fingerprint is of
  * the request's arguments, so that a token that is used again for another request is noticed; of a
  * transaction it is that of its commands, without what is watched and what the node itself answers.

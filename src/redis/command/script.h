@@ -1,4 +1,4 @@
-/* Scripts and functions (docs/COMPUTE.md): EVAL, FCALL, SCRIPT, FUNCTION.
+/* Scripts and functions (docs/concepts/scripts.md): EVAL, FCALL, SCRIPT, FUNCTION.
  *
  * A script is a command like any other: a function over a view. What runs it is behind struct
  * script_runner (src/script), which whoever evaluates gives to the view. What travels between nodes

@@ -1,4 +1,4 @@
-/* Cuts of the whole database and the snapshots that come of them (docs/SNAPSHOTS.md), as commands
+/* Cuts of the whole database and the snapshots that come of them (docs/internals/snapshots.md), as commands
  * that nodes send each other: what a cut's coordinator asks of a group's leader, and the rows in
  * group 0 that say which snapshots there are.
  *

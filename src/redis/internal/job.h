@@ -1,4 +1,4 @@
-/* Jobs (docs/JOBS.md) as rows in group 0, and the commands that nodes send its leader about them.
+/* Jobs (docs/internals/jobs.md) as rows in group 0, and the commands that nodes send its leader about them.
  * What a record says, and when one follows another: job/job_record.h, job/job_state.h.
  *
  * Rows (shard/key_layout.h, KEYS_JOB), numbers in keys big-endian, in values little-endian:

@@ -1,4 +1,4 @@
-/* A group's part in a transaction over several groups (docs/TXN.md): what its coordinator asks of
+/* A group's part in a transaction over several groups (docs/internals/two-phase-commit.md): what its coordinator asks of
  * the group's leader, as commands that are evaluated over a view like any other. What must survive
  * the leader is a row of the group's own (shard/key_layout.h), so it is replicated, moved and restored as
  * all rows are; what need not is in the leader's lock table (shard/lock_table.h).

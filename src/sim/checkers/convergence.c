@@ -61,7 +61,7 @@ static bool is_counted_on(const struct sim *s, uint32_t group, const struct paxo
 }
 
 /* Where a witness votes: can each other voter with data go on without node `id`, with what the
- * witness's log has? Not if it is being copied to, or was given up (docs/GUARANTEES.md). */
+ * witness's log has? Not if it is being copied to, or was given up (docs/concepts/guarantees.md). */
 static bool witness_suffices(const struct sim *s, uint32_t group, const struct paxos_config *c,
                              uint16_t id)
 {

@@ -125,7 +125,7 @@ static void judge_key(struct clerks *k, struct bytes key)
     clerks_wrong(k, b ? b->prefix : "none", why);
 }
 
-/* While two groups merge, KEYS may name a key twice (docs/GUARANTEES.md; seed 62). */
+/* While two groups merge, KEYS may name a key twice (docs/concepts/guarantees.md; seed 62). */
 static bool is_named_again(const struct bytes *item, uint32_t i)
 {
     for (uint32_t j = 0; j < i; j++)

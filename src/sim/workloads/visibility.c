@@ -181,7 +181,7 @@ static bool names(struct bytes whole, const char *key)
     return memmem(whole.data, whole.size, item, (size_t)size);
 }
 
-/* While two groups merge, KEYS may name a key twice (docs/GUARANTEES.md). */
+/* While two groups merge, KEYS may name a key twice (docs/concepts/guarantees.md). */
 static void judge_keys(struct onlookers *o, struct caller *c, struct bytes whole)
 {
     const struct onlooker *l = &o->onlooker[c->id];
