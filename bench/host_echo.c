@@ -83,7 +83,7 @@ static _Noreturn void server_main(enum host_backend backend, int pipe_fd)
     struct measure m = {.cpu_s = cpu_seconds() - before};
     struct host_stats s;
     host_stats(server_host, &s);
-    m.waits = s.waits, m.turns = s.turns;
+    m.waits = s.waits, m.turns = s.iterations;
     ASSERT(write(pipe_fd, &m, sizeof m) == sizeof m);
     host_free(server_host);
     exit(0);

@@ -84,14 +84,14 @@ static void plan(struct cluster *c, const char *what)
     printf("| %s | %.0f | %.1f | %.1f | %zu | %s | %zu | %.1f |%s%s\n", what, took,
            s.imbalance_before / 10.0, s.imbalance_after / 10.0, s.replicas_moved, moved,
            s.leaders_changed, s.leader_imbalance_after / 10.0,
-           s.leaders_held ? " leaders held" : "", s.cut_short ? " cut short" : "");
+           s.leaders_capped ? " leaders held" : "", s.work_exhausted ? " cut short" : "");
 }
 
 static void restore(struct cluster *c, const struct placement_group *groups, size_t nodes)
 {
     memcpy(c->groups, groups, c->in.group_count * sizeof *groups);
     c->in.node_count = nodes;
-    for (size_t i = 0; i < nodes; i++) c->nodes[i].role = PLACEMENT_HOLDS;
+    for (size_t i = 0; i < nodes; i++) c->nodes[i].role = PLACEMENT_ACTIVE;
 }
 
 static void set_roles(struct cluster *c, size_t first, size_t step, size_t count, uint8_t role)
@@ -132,18 +132,18 @@ static void run(size_t nodes, size_t groups, char kind, const char *name)
     c.in.node_count = nodes + 10;
     plan(&c, "10 join");
     restore(&c, founded, nodes);
-    set_roles(&c, 5, 1, 1, PLACEMENT_LEAVES);
+    set_roles(&c, 5, 1, 1, PLACEMENT_DRAINING);
     plan(&c, "1 leaves");
     restore(&c, founded, nodes);
-    set_roles(&c, 5, 37, 10, PLACEMENT_LEAVES);
+    set_roles(&c, 5, 37, 10, PLACEMENT_DRAINING);
     plan(&c, "10 leave");
     restore(&c, founded, nodes);
-    set_roles(&c, 0, ZONES, nodes / ZONES, PLACEMENT_KEEPS);
+    set_roles(&c, 0, ZONES, nodes / ZONES, PLACEMENT_DOWN);
     plan(&c, "a zone is down");
     set_roles(&c, 0, ZONES, nodes / ZONES, PLACEMENT_DEAD);
     plan(&c, "a zone is dead");
     adopt(&c);
-    set_roles(&c, 0, ZONES, nodes / ZONES, PLACEMENT_HOLDS);
+    set_roles(&c, 0, ZONES, nodes / ZONES, PLACEMENT_ACTIVE);
     plan(&c, "the zone is back, empty");
     crowd(&c, nodes / 5);
     plan(&c, "all on a fifth of the nodes");

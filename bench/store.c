@@ -58,36 +58,36 @@ static void bench_table(uint8_t (*key)[KEY_SIZE], const unsigned *order)
 {
     uint8_t value[VALUE_SIZE] = {0};
     struct bytes v = bytes_of(value, VALUE_SIZE);
-    struct table *t = table_new(0);
+    struct memtable *t = memtable_new(0);
     uint64_t start = now_ns(), sum = 0, position = 0;
     for (int i = 0; i < KEYS; i++) {
-        table_put(t, ++position, bytes_of(key[i], KEY_SIZE), v);
-        table_set_applied(t, position);
+        memtable_put(t, ++position, bytes_of(key[i], KEY_SIZE), v);
+        memtable_set_applied(t, position);
     }
     report("table: put of a new key", start, KEYS);
     printf("%-52s %8.1f bytes\n", "table: memory beyond key and value",
-           (double)table_bytes(t) / KEYS - KEY_SIZE - VALUE_SIZE);
+           (double)memtable_bytes(t) / KEYS - KEY_SIZE - VALUE_SIZE);
     start = now_ns();
     for (int i = 0; i < KEYS; i++) {
-        table_put(t, ++position, bytes_of(key[order[i]], KEY_SIZE), v);
-        table_set_applied(t, position);
+        memtable_put(t, ++position, bytes_of(key[order[i]], KEY_SIZE), v);
+        memtable_set_applied(t, position);
     }
     report("table: put over an applied key, random order", start, KEYS);
     start = now_ns();
     for (int i = 0; i < KEYS; i++) {
         struct bytes found;
-        if (table_get(t, bytes_of(key[order[i]], KEY_SIZE), &found, NULL) == TABLE_VALUE)
+        if (memtable_get(t, bytes_of(key[order[i]], KEY_SIZE), &found, NULL) == MEMTABLE_VALUE)
             sum += found.data[0];
     }
     report("table: get, random order", start, KEYS);
-    struct table_cursor c;
+    struct memtable_cursor c;
     struct bytes k, found;
     start = now_ns();
-    table_seek(t, (struct bytes){0}, UINT64_MAX, &c);
-    while (table_next(&c, &k, &found) != TABLE_NONE) sum += k.data[0];
+    memtable_seek(t, (struct bytes){0}, UINT64_MAX, &c);
+    while (memtable_next(&c, &k, &found) != MEMTABLE_NONE) sum += k.data[0];
     report("table: next", start, KEYS);
     start = now_ns();
-    table_free(t);
+    memtable_free(t);
     report("table: free, a key", start, KEYS);
     if (sum == 1) printf("\n"); /* keeps the reads alive */
 }
@@ -108,12 +108,12 @@ static void bench_flushed(void *ctx, uint64_t position, int error)
     if (error) printf("flush failed: %d\n", error);
 }
 
-static void flush(struct bench_io *io, struct space *s, uint64_t position, const char *what)
+static void flush(struct bench_io *io, struct layers *s, uint64_t position, const char *what)
 {
     struct timespec a, b;
     uint64_t start = now_ns();
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &a);
-    if (!space_flush(s, position, BYTES("record"))) return;
+    if (!layers_flush(s, position, BYTES("record"))) return;
     io->work->run(io->work->ctx);
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &b);
     io->work->done(io->work->ctx);
@@ -122,14 +122,14 @@ static void flush(struct bench_io *io, struct space *s, uint64_t position, const
            ((double)(b.tv_sec - a.tv_sec) * 1e9 + (double)(b.tv_nsec - a.tv_nsec)) / KEYS);
 }
 
-static void bench_gets(struct space *s, uint8_t (*key)[KEY_SIZE], const unsigned *order,
-                       struct space_cache *cache, int count, const char *what)
+static void bench_gets(struct layers *s, uint8_t (*key)[KEY_SIZE], const unsigned *order,
+                       struct value_cache *cache, int count, const char *what)
 {
     uint64_t start = now_ns(), misses = 0;
     for (int i = 0; i < count; i++) {
         struct bytes value;
-        misses += space_get(s, bytes_of(key[order[i]], KEY_SIZE), false, &value) != ENGINE_FOUND;
-        if (i % 64 == 0) space_cache_turn(cache);
+        misses += layers_get(s, bytes_of(key[order[i]], KEY_SIZE), false, &value) != ENGINE_FOUND;
+        if (i % 64 == 0) value_cache_end_iteration(cache);
     }
     report(what, start, (uint64_t)count);
     if (misses) printf("  (%llu were not at hand)\n", (unsigned long long)misses);
@@ -158,15 +158,15 @@ static void bench_space(const char *dir, uint8_t (*key)[KEY_SIZE], const unsigne
     printf("%-52s %8ld KiB\n", "rocks: memory of an empty open store", resident_kb() - before);
     static const struct io_ops ops = {.work = bench_work};
     struct bench_io io = {.io = {.ops = &ops}};
-    struct space_cache *cache = space_cache_new(64u << 20), *none = space_cache_new(0);
-    struct space_options o = {.io = &io.io,
+    struct value_cache *cache = value_cache_new(64u << 20), *none = value_cache_new(0);
+    struct layers_options o = {.io = &io.io,
                               .engine = e,
                               .cache = cache,
                               .lo = BYTES("\0"),
                               .hi = BYTES("\x40"),
                               .applied_key = BYTES("\xff\xff\1"),
                               .flushed = bench_flushed};
-    struct space *s = space_new(&o);
+    struct layers *s = layers_new(&o);
     uint8_t value[VALUE_SIZE];
     struct bytes v = bytes_of(value, VALUE_SIZE);
     struct prng r;
@@ -177,31 +177,31 @@ static void bench_space(const char *dir, uint8_t (*key)[KEY_SIZE], const unsigne
         for (int i = 0; i < KEYS; i++) {
             for (int j = 0; j < VALUE_SIZE; j += 4)
                 memcpy(value + j, &(uint32_t){(uint32_t)prng_u64(&r)}, 4);
-            space_put(s, ++position, bytes_of(key[i], KEY_SIZE), v);
-            space_set_applied(s, position);
+            layers_put(s, ++position, bytes_of(key[i], KEY_SIZE), v);
+            layers_set_applied(s, position);
         }
         if (round == 0) report("space: put (and making the value)", start, KEYS);
         flush(&io, s, position,
               round ? "space: flush over existing keys, a key" : "space: flush of new keys, a key");
     }
     start = now_ns();
-    (void)space_digest(s, &digest, &keys); /* warms the block cache, too */
+    (void)layers_digest(s, &digest, &keys); /* warms the block cache, too */
     report("space: digest, a key (reads the engine in order)", start, keys);
     o.cache = none;
-    struct space *bare = space_new(&o);
+    struct layers *bare = layers_new(&o);
     bench_gets(bare, key, order, none, KEYS, "rocks: warm get, random order");
     bench_gets(s, key, order, cache, KEYS, "space: get, filling the value cache");
     bench_gets(s, key, order, cache, KEYS, "space: get from the value cache");
     start = now_ns();
-    space_wipe(s, ++position);
+    layers_wipe(s, ++position);
     flush(&io, s, position, "space: flush of a wipe, a key wiped");
     start = now_ns();
-    (void)space_digest(s, &digest, &keys);
+    (void)layers_digest(s, &digest, &keys);
     report("space: walk over what was wiped, a key wiped", start, KEYS);
-    space_free(bare);
-    space_free(s);
-    space_cache_free(cache);
-    space_cache_free(none);
+    layers_free(bare);
+    layers_free(s);
+    value_cache_free(cache);
+    value_cache_free(none);
     e->ops->close(e);
 }
 
@@ -247,7 +247,7 @@ static void transfer_work(struct transfer *t, uint64_t *ns, uint64_t *cpu_ns)
 static struct shard *transfer_shard(struct transfer *t, struct engine *e)
 {
     char error[256];
-    struct shard_birth birth = {
+    struct shard_record_update birth = {
         .record = {.state = SHARD_LIVE, .replica = 1, .slot_hi = SLOT_COUNT}};
     (void)shard_write_records_now(e, &birth, 1);
     struct shard *s = shard_new(
@@ -271,10 +271,10 @@ static void transfer_fill(struct transfer *t, struct shard *s, uint64_t total, s
             memcpy(value + i, &(uint64_t){prng_u64(&r)}, 8);
         (void)snprintf(name, sizeof name, "k%010u", (unsigned)position);
         keys_meta(&key, (uint16_t)prng_below(&r, SLOT_COUNT), 0, bytes_str(name));
-        space_put(s->space, ++position, buf_bytes(&key), bytes_of(value, size));
-        space_set_applied(s->space, position);
+        layers_put(s->layers, ++position, buf_bytes(&key), bytes_of(value, size));
+        layers_set_applied(s->layers, position);
         s->applied = position;
-        if (space_recent_bytes(s->space) > 64u << 20 && shard_flush(s)) transfer_work(t, &ns, &ns);
+        if (layers_memtable_bytes(s->layers) > 64u << 20 && shard_flush(s)) transfer_work(t, &ns, &ns);
     }
     if (shard_flush(s)) transfer_work(t, &ns, &ns);
     buf_deinit(&key);

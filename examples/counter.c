@@ -19,7 +19,7 @@
 enum { REPLICAS = 3, RING = 64, ADDITIONS = 10, MS = 1000000 };
 static struct replica {
     struct paxos *px;
-    struct paxos_slot *ring;
+    struct paxos_cell *ring;
     struct lease_table leases;
     int inbox[2];
     uint64_t lsn, sum;
@@ -81,15 +81,15 @@ static void heartbeat(uint16_t from,
                       uint16_t to) /* these too would travel; here they just happen */
 {
     struct lease_heartbeat hb = lease_send(&replica[from].leases, to, now);
-    struct lease_answer a = lease_on_heartbeat(&replica[to].leases, from, &hb, now);
-    lease_on_answer(&replica[from].leases, to, &a, now);
+    struct lease_reply a = lease_on_heartbeat(&replica[to].leases, from, &hb, now);
+    lease_on_reply(&replica[from].leases, to, &a, now);
 }
 
 int main(void)
 {
     struct paxos_options o = {.election_timeout_ns = 300 * MS,
-                              .window_entries = 8,
-                              .window_bytes = 4096,
+                              .inflight_entries_max = 8,
+                              .inflight_bytes_max = 4096,
                               .config.count = REPLICAS};
     for (uint16_t i = 1; i <= REPLICAS; i++)
         o.config.member[i - 1] = (struct paxos_member){.replica = i, .node = i};
@@ -98,7 +98,7 @@ int main(void)
         if (pipe2(r->inbox, O_NONBLOCK)) return 1;
         o.replica = i, o.leases = &r->leases;
         lease_init(&r->leases, i, 1, 500 * MS, 5000, now, true);
-        paxos_init(r->px = malloc(paxos_size()), &o, r->ring = malloc(RING * paxos_slot_size()),
+        paxos_init(r->px = malloc(paxos_size()), &o, r->ring = malloc(RING * paxos_cell_size()),
                    RING);
         paxos_start(r->px, now, i, 0, &(struct paxos_sink){on_effect, r});
     }

@@ -27,9 +27,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf heard = {0};
     struct reader plan = reader_of(bytes_of(data, size));
     bool open[2] = {0}, changed = false;
-    tls_init(&end[0], context(), TLS_DIALS), tls_init(&end[1], context(), TLS_ADMITS);
+    tls_init(&end[0], context(), TLS_CONNECT_NODE), tls_init(&end[1], context(), TLS_ACCEPT_NODE);
     enum tls_result result = tls_handshake(&end[0]);
-    for (int to = 1; result <= TLS_WANTS && end[0].out.size + end[1].out.size; to = !to) {
+    for (int to = 1; result <= TLS_WANT_INPUT && end[0].out.size + end[1].out.size; to = !to) {
         struct buf *wire = &end[!to].out;
         size_t piece = reader_u8(&plan), flip = reader_u8(&plan);
         if (!piece || piece > wire->size) piece = wire->size;

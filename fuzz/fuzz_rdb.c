@@ -20,7 +20,7 @@ static bool take(void *ctx, const struct rdb_command *c)
     ASSERT(c->kind < RDB_KINDS && c->at >= s->at && c->at <= s->size);
     ASSERT(c->count == 0 || c->count >= 3);
     s->at = c->at;
-    for (uint32_t i = 0; i < c->count; i++) s->sum ^= hash64(c->word[i], s->sum); /* reads it */
+    for (uint32_t i = 0; i < c->count; i++) s->sum ^= hash64(c->arg[i], s->sum); /* reads it */
     return true;
 }
 
@@ -28,7 +28,7 @@ static void read_payload(struct bytes in, uint16_t version)
 {
     struct buf payload = {0};
     struct seen s = {.size = in.size};
-    struct rdb_reading r = {.take = take, .ctx = &s, .now_ms = 1000};
+    struct rdb_reading r = {.on_command = take, .ctx = &s, .now_ms = 1000};
     buf_append_bytes(&payload, in);
     buf_u16(&payload, version);
     buf_u64(&payload, rdb_crc64(0, buf_bytes(&payload)));
@@ -42,7 +42,7 @@ static void read_file(struct bytes in)
 {
     struct buf file = {0};
     struct seen s = {.size = in.size + 9};
-    struct rdb_reading r = {.take = take, .ctx = &s, .now_ms = 1000};
+    struct rdb_reading r = {.on_command = take, .ctx = &s, .now_ms = 1000};
     buf_append(&file, "REDIS0012", 9);
     buf_append_bytes(&file, in);
     bool good = rdb_read(buf_bytes(&file), &r);

@@ -14,9 +14,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         users_encode(all, &row);
         struct users *again = users_decode(buf_bytes(&row));
         for (uint32_t i = 0; i < all->count; i++) {
-            const struct user *a = all->user[i], *b = users_holder(again, a->id);
-            if (!user_same_rights(a, b) || a->on != b->on || a->nopass != b->nopass ||
-                a->almighty != b->almighty ||
+            const struct user *a = all->user[i], *b = users_by_request_id(again, a->id);
+            if (!user_same_permissions(a, b) || a->on != b->on || a->nopass != b->nopass ||
+                a->unrestricted != b->unrestricted ||
                 !bytes_equal(buf_bytes(&a->hashes), buf_bytes(&b->hashes)))
                 abort();
         }

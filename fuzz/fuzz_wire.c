@@ -29,13 +29,13 @@ static void paxos_again(const struct paxos_message *m, const struct bytes *value
 /* No two first messages prove a secret that their sender has not. */
 static void guess(struct bytes both, bool dials)
 {
-    struct proof p;
+    struct peer_auth p;
     struct buf out = {0};
-    if (both.size != 2 * PROOF_SIZE) return;
-    proof_begin(&p, BYTES("what nodes have in common"), dials, (uint64_t[4]){1}, &out);
-    for (size_t at = 0; at < both.size; at += PROOF_SIZE)
-        proof_step(&p, WIRE_PROOF, bytes_of(both.data + at, PROOF_SIZE), &out);
-    if (p.state != PROOF_FAILED) abort();
+    if (both.size != 2 * PEER_AUTH_SIZE) return;
+    peer_auth_begin(&p, BYTES("what nodes have in common"), dials, (uint64_t[4]){1}, &out);
+    for (size_t at = 0; at < both.size; at += PEER_AUTH_SIZE)
+        peer_auth_step(&p, WIRE_AUTH, bytes_of(both.data + at, PEER_AUTH_SIZE), &out);
+    if (p.state != PEER_AUTH_FAILED) abort();
     buf_deinit(&out);
 }
 
@@ -47,7 +47,7 @@ static void payload_any(struct bytes payload, struct buf *storage)
     struct wire_report report;
     struct wire_state state;
     struct lease_heartbeat hb;
-    struct lease_answer answer;
+    struct lease_reply answer;
     struct reader r = reader_of(payload);
     struct paxos_message m;
     struct paxos_entry entries[64];
@@ -57,12 +57,12 @@ static void payload_any(struct bytes payload, struct buf *storage)
     guess(payload, false), guess(payload, true);
     (void)ring_row_decode(payload, &(struct ring_row){0});
     struct reader commands = r, replies = r;
-    while (reader_left(&commands) && wire_get_command(&commands, &command, storage)) continue;
-    while (reader_left(&replies) && wire_get_reply(&replies, &reply)) continue;
+    while (reader_remaining(&commands) && wire_get_command(&commands, &command, storage)) continue;
+    while (reader_remaining(&replies) && wire_get_reply(&replies, &reply)) continue;
     (void)wire_get_heartbeat(payload, &hb, &(uint64_t){0});
-    (void)wire_get_answer(payload, &answer);
+    (void)wire_get_heartbeat_reply(payload, &answer);
     wire_get_report(&r, &report);
-    while (reader_left(&r) && wire_get_state(&r, &state)) continue;
+    while (reader_remaining(&r) && wire_get_state(&r, &state)) continue;
     if (paxos_message_decode(payload, &m, entries, values, 64)) paxos_again(&m, values);
 }
 

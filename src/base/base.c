@@ -87,28 +87,28 @@ _Noreturn void assert_fail(const char *expression, const char *file, int line)
 }
 
 #define HUGE_PAGE ((uintptr_t)2 << 20)
-#define HUGE_FROM (256u << 10)
+#define HUGE_PAGE_ALLOC_BYTES_MIN (256u << 10)
 
 /* The first touch of a page costs more than copying it. So where large buffers lie, the pages are
  * huge, if the kernel has any for who asks. */
-static void ask_huge(const void *p, size_t size)
+static void advise_huge_pages(const void *p, size_t size)
 {
     uintptr_t lo = (uintptr_t)p & ~(HUGE_PAGE - 1),
               hi = ((uintptr_t)p + size + HUGE_PAGE - 1) & ~(HUGE_PAGE - 1);
     (void)madvise((void *)lo, hi - lo, MADV_HUGEPAGE);
 }
 
-static _Atomic uint64_t taken;
+static _Atomic uint64_t allocated_total;
 
-uint64_t mem_taken(void)
+uint64_t mem_allocated_total(void)
 {
-    return atomic_load_explicit(&taken, memory_order_relaxed);
+    return atomic_load_explicit(&allocated_total, memory_order_relaxed);
 }
 
 static void *mem_check(void *p, size_t size)
 {
-    if (size >= MEM_COUNTED_FROM) atomic_fetch_add_explicit(&taken, size, memory_order_relaxed);
-    if (p && size >= HUGE_FROM) ask_huge(p, size);
+    if (size >= MEM_COUNTED_BYTES_MIN) atomic_fetch_add_explicit(&allocated_total, size, memory_order_relaxed);
+    if (p && size >= HUGE_PAGE_ALLOC_BYTES_MIN) advise_huge_pages(p, size);
     if (p || size == 0) return p;
     fprintf(stderr,
             "synod: out of memory for %zu bytes; give the machine more, or the node less data\n",

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define MUCH (64u << 10)
+#define LARGE_BUF_BYTES (64u << 10)
 
 void buf_deinit(struct buf *b)
 {
@@ -44,20 +44,20 @@ void buf_drop_front(struct buf *b, size_t size)
 
 void buf_move(struct buf *to, struct buf *from)
 {
-    if (to->size || from->size <= MUCH) {
+    if (to->size || from->size <= LARGE_BUF_BYTES) {
         buf_append_bytes(to, buf_bytes(from));
-        return buf_take_back(from, 0);
+        return buf_truncate(from, 0);
     }
     buf_deinit(to);
     *to = *from;
     *from = (struct buf){0};
 }
 
-void buf_take_back(struct buf *b, size_t size)
+void buf_truncate(struct buf *b, size_t size)
 {
     ASSERT(size <= b->size);
     b->size = size;
-    if (b->capacity <= MUCH || b->capacity <= 4 * size) return;
+    if (b->capacity <= LARGE_BUF_BYTES || b->capacity <= 4 * size) return;
     struct buf rest = buf_copy(buf_bytes(b));
     buf_deinit(b);
     *b = rest;
@@ -111,7 +111,7 @@ void buf_blob(struct buf *b, struct bytes s)
 
 struct bytes reader_take(struct reader *r, size_t size)
 {
-    if (r->bad || reader_left(r) < size) {
+    if (r->bad || reader_remaining(r) < size) {
         r->bad = true;
         return (struct bytes){0};
     }

@@ -78,7 +78,7 @@ static inline struct reader reader_of(struct bytes s)
 {
     return (struct reader){s.data, s.data + s.size, false};
 }
-static inline size_t reader_left(const struct reader *r)
+static inline size_t reader_remaining(const struct reader *r)
 {
     return (size_t)(r->end - r->at);
 }
@@ -98,7 +98,7 @@ static inline struct bytes reader_blob(struct reader *r)
 {
     uint64_t size = reader_varint(r);
     struct bytes s = {r->at, (size_t)size};
-    if (r->bad || size > reader_left(r)) {
+    if (r->bad || size > reader_remaining(r)) {
         r->bad = true;
         return (struct bytes){0};
     }
@@ -109,10 +109,10 @@ static inline struct bytes reader_blob(struct reader *r)
 /* Appends all of `from`, which is empty then. Where `to` was, much is not copied. */
 void buf_move(struct buf *to, struct buf *from);
 /* Takes back what was appended behind the first `size` bytes, with its memory if that is much. */
-void buf_take_back(struct buf *b, size_t size);
+void buf_truncate(struct buf *b, size_t size);
 
 /* Lets go of what was taken from the front of a queue, *at bytes, when that is worth it. */
-static inline void buf_drop_taken(struct buf *queue, size_t *at)
+static inline void buf_drop_consumed(struct buf *queue, size_t *at)
 {
     if (*at == queue->size) {
         *at = queue->size = 0;

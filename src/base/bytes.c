@@ -6,12 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-bool bytes_equal_nocase(struct bytes a, const char *word)
+bool bytes_equal_nocase(struct bytes a, const char *text)
 {
     size_t i = 0;
-    for (; i < a.size && word[i]; i++)
-        if (bytes_lower(a.data[i]) != bytes_lower((uint8_t)word[i])) return false;
-    return i == a.size && !word[i];
+    for (; i < a.size && text[i]; i++)
+        if (bytes_lower(a.data[i]) != bytes_lower((uint8_t)text[i])) return false;
+    return i == a.size && !text[i];
 }
 
 int bytes_compare_nocase(struct bytes a, struct bytes b)

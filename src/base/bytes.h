@@ -40,14 +40,14 @@ static inline int bytes_compare(struct bytes a, struct bytes b)
     return order ? order : (a.size > b.size) - (a.size < b.size);
 }
 
-static inline bool bytes_begins(struct bytes a, const char *word)
+static inline bool bytes_starts_with(struct bytes a, const char *prefix)
 {
-    size_t size = strlen(word);
-    return a.size >= size && memcmp(a.data, word, size) == 0;
+    size_t size = strlen(prefix);
+    return a.size >= size && memcmp(a.data, prefix, size) == 0;
 }
 
 /* ASCII letters compared without case, as Redis compares command and option names. */
-bool bytes_equal_nocase(struct bytes a, const char *word);
+bool bytes_equal_nocase(struct bytes a, const char *text);
 /* The order of names that are the same whatever their case. */
 int bytes_compare_nocase(struct bytes a, struct bytes b);
 

@@ -18,12 +18,12 @@ uint64_t hash64(struct bytes s, uint64_t seed)
     return XXH3_64bits_withSeed(s.data, s.size, seed);
 }
 
-uint64_t hash64_two(struct bytes s, struct bytes behind, uint64_t seed)
+uint64_t hash64_concat(struct bytes s, struct bytes suffix, uint64_t seed)
 {
     XXH3_state_t state;
     XXH3_INITSTATE(&state);
     (void)XXH3_64bits_reset_withSeed(&state, seed);
     (void)XXH3_64bits_update(&state, s.data, s.size);
-    (void)XXH3_64bits_update_dispatch(&state, behind.data, behind.size);
+    (void)XXH3_64bits_update_dispatch(&state, suffix.data, suffix.size);
     return XXH3_64bits_digest(&state);
 }

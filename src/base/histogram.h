@@ -5,19 +5,19 @@
 
 #include <stdint.h>
 
-#define SPANS_BUCKETS 32
+#define LATENCY_BUCKETS 32
 
-struct spans {
-    uint64_t count, micros;
-    uint64_t bucket[SPANS_BUCKETS]; /* [b]: up to 1 << b */
+struct latency_histogram {
+    uint64_t count, sum_us;
+    uint64_t bucket[LATENCY_BUCKETS]; /* [b]: up to 1 << b */
 };
 
-static inline void spans_add(struct spans *s, uint64_t micros)
+static inline void latency_histogram_add(struct latency_histogram *h, uint64_t duration_us)
 {
-    unsigned b = micros < 2 ? 0 : 64u - (unsigned)__builtin_clzll(micros - 1);
-    s->count++;
-    s->micros += micros;
-    s->bucket[b < SPANS_BUCKETS ? b : SPANS_BUCKETS - 1]++;
+    unsigned b = duration_us < 2 ? 0 : 64u - (unsigned)__builtin_clzll(duration_us - 1);
+    h->count++;
+    h->sum_us += duration_us;
+    h->bucket[b < LATENCY_BUCKETS ? b : LATENCY_BUCKETS - 1]++;
 }
 
 #endif

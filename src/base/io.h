@@ -31,7 +31,7 @@ struct io_file;
 struct io_client {
     /* Called once per turn after all handlers; `now` is io_now at this moment. Returns the time
      * (io_now scale) at which to be called again even if nothing happens; UINT64_MAX for never. */
-    uint64_t (*turn)(void *ctx, uint64_t now);
+    uint64_t (*end_iteration)(void *ctx, uint64_t now);
     void *ctx;
 };
 
@@ -92,23 +92,23 @@ struct io_work {
     void *ctx;
     bool batch; /* a long computation: on threads of their own, which nothing else waits for, at low
                    priority. They live as long as the backend does */
-    bool asked; /* a client waits for it, and it may take long: on threads of their own, too */
+    bool client_waiting; /* a client waits for it, and it may take long: on threads of their own, too */
     void *backend[4];
 };
 
 /* A turn as the backend saw it, from waking up until it has nothing left to do. */
-struct io_turn {
+struct io_iteration {
     uint64_t ns, cpu_ns; /* by the clock; of the processor, for it may have been somebody else's */
-    uint64_t ended;      /* io_now */
-    const char *what;    /* the longest part of it, as io_doing named it; NULL: no such turn */
+    uint64_t ended_at;      /* io_now */
+    const char *activity;    /* the longest part of it, as io_doing named it; NULL: no such turn */
     uint32_t group;      /* UINT32_MAX: none */
 };
 
-#define IO_TURN_LONG (10 * 1000000ull) /* ns: none should be */
+#define IO_STALL_NS (10 * 1000000ull) /* ns: none should be */
 
-struct io_turns {
-    uint64_t count;                 /* of long ones */
-    struct io_turn longest, lately; /* lately: the longest of the last minute or two */
+struct io_loop_stats {
+    uint64_t stall_count;                 /* of long ones */
+    struct io_iteration longest, longest_recent; /* lately: the longest of the last minute or two */
 };
 
 /* ---- the backend's side ---- */
@@ -137,28 +137,28 @@ struct io_ops {
     uint64_t (*file_size)(struct io *, struct io_file *);
     void (*file_write)(struct io *, struct io_file *, struct io_write *);
     void (*file_read)(struct io *, struct io_file *, struct io_read *);
-    int64_t (*file_read_now)(struct io *, struct io_file *, void *data, size_t size,
+    int64_t (*file_read_blocking)(struct io *, struct io_file *, void *data, size_t size,
                              uint64_t offset);
-    int (*file_write_now)(struct io *, struct io_file *, const void *data, size_t size,
+    int (*file_write_blocking)(struct io *, struct io_file *, const void *data, size_t size,
                           uint64_t offset);
     int (*file_rename)(struct io *, const char *from, const char *to);
     int (*file_remove)(struct io *, const char *name);
     int (*file_list)(struct io *, const char *prefix, void (*each)(void *ctx, const char *name),
                      void *ctx);
-    int64_t (*room)(struct io *); /* bytes free where the files live */
+    int64_t (*disk_free_bytes)(struct io *); /* bytes free where the files live */
 
     void (*work)(struct io *, struct io_work *);
 
     /* Both NULL where nobody measures turns. */
-    void (*doing)(struct io *, const char *what, uint32_t group);
-    void (*turns)(struct io *, struct io_turns *out); /* NULL: forget them */
+    void (*set_activity)(struct io *, const char *activity, uint32_t group);
+    void (*loop_stats)(struct io *, struct io_loop_stats *out); /* NULL: forget them */
 };
 
 struct io {
     const struct io_ops *ops;
     struct io_client client;
-    size_t kept;     /* memory of what has arrived on connections and is not consumed */
-    size_t kept_max; /* above it paused connections are not read; 0: no bound */
+    size_t input_memory;     /* memory of what has arrived on connections and is not consumed */
+    size_t input_memory_max; /* above it paused connections are not read; 0: no bound */
 };
 
 /* What a backend embeds at the front of its own connection. */
@@ -170,14 +170,14 @@ struct io_conn {
     struct buf out;  /* bytes to send; the backend takes them away */
     size_t sending;  /* bytes that the backend took out of `out` and has not sent yet */
     size_t in_limit; /* see io_handler.data; default 64 KiB */
-    size_t keep;     /* see io_conn_set_keep */
-    size_t kept;     /* bytes that have arrived and are not consumed */
-    size_t kept_memory;
+    size_t paused_input_max;     /* see io_conn_set_keep */
+    size_t input_bytes;     /* bytes that have arrived and are not consumed */
+    size_t input_memory;
     char peer[64];         /* "address:port" of the other side */
-    bool secure;           /* it speaks TLS */
-    const char *certified; /* the user that the other side's certificate names; NULL: none */
+    bool tls;           /* it speaks TLS */
+    const char *cert_user; /* the user that the other side's certificate names; NULL: none */
     bool ended;            /* the other end has sent all that it will (io_handler.ended) */
-    bool dirty, above;     /* the backend's own: queued for sending; out was above IO_OUT_HIGH */
+    bool dirty, wants_drained;     /* the backend's own: queued for sending; out was above IO_OUT_HIGH */
 };
 
 /* ---- calls (thin, so that a backend is one table) ---- */
@@ -231,9 +231,9 @@ static inline size_t io_conn_backlog(const struct io_conn *c)
 }
 /* `drained` is called when the out-buffer falls below IO_OUT_LOW, where it is above now, even if it
  * never was above IO_OUT_HIGH. */
-static inline void io_conn_tell_drained(struct io_conn *c)
+static inline void io_conn_request_drained(struct io_conn *c)
 {
-    c->above = true;
+    c->wants_drained = true;
 }
 /* No callback follows, and c may not be used again. flush: try to send what is in the out-buffer
  * first (for a last error message; bounded in time by the backend). May be called from inside c's
@@ -273,21 +273,21 @@ static inline void io_conn_set_limit(struct io_conn *c, size_t bytes_max)
 }
 /* How many bytes to read on and keep while the connection is paused; default 0. For those who write
  * all they have to say before they read an answer. */
-static inline void io_conn_set_keep(struct io_conn *c, size_t bytes)
+static inline void io_conn_set_paused_input_max(struct io_conn *c, size_t bytes)
 {
-    c->keep = bytes;
+    c->paused_input_max = bytes;
 }
 /* What has arrived is `kept` bytes now, in so much memory. For backends. */
-static inline void io_conn_count_kept(struct io_conn *c, size_t kept, size_t memory)
+static inline void io_conn_account_input(struct io_conn *c, size_t input_bytes, size_t memory)
 {
-    c->io->kept += memory - c->kept_memory;
-    c->kept_memory = memory;
-    c->kept = kept;
+    c->io->input_memory += memory - c->input_memory;
+    c->input_memory = memory;
+    c->input_bytes = input_bytes;
 }
 /* Is a connection to be read although it is paused? For backends. */
-static inline bool io_conn_keeps(const struct io_conn *c)
+static inline bool io_conn_reads_while_paused(const struct io_conn *c)
 {
-    return c->kept < c->keep && (!c->io->kept_max || c->io->kept < c->io->kept_max);
+    return c->input_bytes < c->paused_input_max && (!c->io->input_memory_max || c->io->input_memory < c->io->input_memory_max);
 }
 
 /* Files live in the node's data directory; names are plain (no '/'). create_size > 0: if the file
@@ -320,15 +320,15 @@ static inline void io_file_read(struct io *io, struct io_file *f, struct io_read
 /* Blocking forms for start-up and for io_work functions: bytes read or -errno; 0 or -errno once
  * durable. Any thread, any alignment. The first read of a file after opening sees only durable
  * bytes (the backend fsyncs on open). */
-static inline int64_t io_file_read_now(struct io *io, struct io_file *f, void *data, size_t size,
+static inline int64_t io_file_read_blocking(struct io *io, struct io_file *f, void *data, size_t size,
                                        uint64_t offset)
 {
-    return io->ops->file_read_now(io, f, data, size, offset);
+    return io->ops->file_read_blocking(io, f, data, size, offset);
 }
-static inline int io_file_write_now(struct io *io, struct io_file *f, const void *data, size_t size,
+static inline int io_file_write_blocking(struct io *io, struct io_file *f, const void *data, size_t size,
                                     uint64_t offset)
 {
-    return io->ops->file_write_now(io, f, data, size, offset);
+    return io->ops->file_write_blocking(io, f, data, size, offset);
 }
 /* Durable when they return (the directory is synced). Any thread. */
 static inline int io_file_rename(struct io *io, const char *from, const char *to)
@@ -345,9 +345,9 @@ static inline int io_file_list(struct io *io, const char *prefix,
 {
     return io->ops->file_list(io, prefix, each, ctx);
 }
-static inline int64_t io_room(struct io *io)
+static inline int64_t io_disk_free_bytes(struct io *io)
 {
-    return io->ops->room(io);
+    return io->ops->disk_free_bytes(io);
 }
 static inline void io_work(struct io *io, struct io_work *w)
 {
@@ -356,25 +356,25 @@ static inline void io_work(struct io *io, struct io_work *w)
 
 /* Says what is done from now on, so that somebody can say why a turn was long. `what` is a constant
  * text; group: UINT32_MAX: none. */
-static inline void io_doing(struct io *io, const char *what, uint32_t group)
+static inline void io_set_activity(struct io *io, const char *activity, uint32_t group)
 {
-    if (io->ops->doing) io->ops->doing(io, what, group);
+    if (io->ops->set_activity) io->ops->set_activity(io, activity, group);
 }
-static inline void io_turns(struct io *io, struct io_turns *out)
+static inline void io_get_loop_stats(struct io *io, struct io_loop_stats *out)
 {
-    *out = (struct io_turns){0};
-    if (io->ops->turns) io->ops->turns(io, out);
+    *out = (struct io_loop_stats){0};
+    if (io->ops->loop_stats) io->ops->loop_stats(io, out);
 }
-static inline void io_turns_forget(struct io *io)
+static inline void io_reset_loop_stats(struct io *io)
 {
-    if (io->ops->turns) io->ops->turns(io, NULL);
+    if (io->ops->loop_stats) io->ops->loop_stats(io, NULL);
 }
 
 /* Of "host:port", the host in numbers. */
 static inline bool io_is_loopback(const char *address)
 {
     struct bytes a = bytes_str(address);
-    return bytes_begins(a, "127.") || bytes_begins(a, "[::1]:");
+    return bytes_starts_with(a, "127.") || bytes_starts_with(a, "[::1]:");
 }
 
 #endif

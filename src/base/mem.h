@@ -16,7 +16,7 @@ void mem_free(void *p); /* NULL is fine */
 
 /* Bytes that all threads have asked for so far, in blocks of MEM_COUNTED_FROM or more. It only
  * grows: what is freed does not count. */
-#define MEM_COUNTED_FROM 1024u
-uint64_t mem_taken(void);
+#define MEM_COUNTED_BYTES_MIN 1024u
+uint64_t mem_allocated_total(void);
 
 #endif

@@ -5,7 +5,7 @@ static uint32_t rotate(uint32_t x, int by)
     return x << by | x >> (32 - by);
 }
 
-static void block(uint32_t h[5], const uint8_t *p)
+static void sha1_block(uint32_t h[5], const uint8_t *p)
 {
     uint32_t w[80], a = h[0], b = h[1], c = h[2], d = h[3], e = h[4];
     for (int i = 0; i < 16; i++)
@@ -31,11 +31,11 @@ void sha1_hex(struct bytes s, char out[SHA1_HEX])
     size_t whole = s.size / 64 * 64, rest = s.size - whole;
     size_t size = rest < 56 ? 64 : 128;
 
-    for (size_t at = 0; at < whole; at += 64) block(h, s.data + at);
+    for (size_t at = 0; at < whole; at += 64) sha1_block(h, s.data + at);
     if (rest) memcpy(last, s.data + whole, rest);
     last[rest] = 0x80;
     for (int i = 0; i < 8; i++)
         last[size - 1 - (size_t)i] = (uint8_t)((uint64_t)s.size * 8 >> 8 * i);
-    for (size_t at = 0; at < size; at += 64) block(h, last + at);
+    for (size_t at = 0; at < size; at += 64) sha1_block(h, last + at);
     for (int i = 0; i < SHA1_HEX; i++) out[i] = digit[h[i / 8] >> (28 - i % 8 * 4) & 15];
 }

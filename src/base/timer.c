@@ -2,59 +2,59 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-static void put(struct alarms *all, struct alarm *a, uint32_t place)
+static void heap_put(struct timer_heap *timers, struct timer *timer, uint32_t index)
 {
-    all->heap[place] = a;
-    a->place = place;
+    timers->heap[index] = timer;
+    timer->heap_index = index;
 }
 
 /* From a place that is free, up or down to where it belongs. */
-static void sift(struct alarms *all, struct alarm *a, uint32_t place)
+static void sift(struct timer_heap *timers, struct timer *timer, uint32_t index)
 {
-    struct alarm **heap = all->heap;
-    for (; place > 1 && heap[place / 2]->at > a->at; place /= 2) put(all, heap[place / 2], place);
-    for (uint32_t child; (child = 2 * place) <= all->count; place = child) {
-        if (child < all->count && heap[child + 1]->at < heap[child]->at) child++;
-        if (heap[child]->at >= a->at) break;
-        put(all, heap[child], place);
+    struct timer **heap = timers->heap;
+    for (; index > 1 && heap[index / 2]->at > timer->at; index /= 2) heap_put(timers, heap[index / 2], index);
+    for (uint32_t child; (child = 2 * index) <= timers->count; index = child) {
+        if (child < timers->count && heap[child + 1]->at < heap[child]->at) child++;
+        if (heap[child]->at >= timer->at) break;
+        heap_put(timers, heap[child], index);
     }
-    put(all, a, place);
+    heap_put(timers, timer, index);
 }
 
-void alarm_set(struct alarms *all, struct alarm *a, uint64_t at)
+void timer_set(struct timer_heap *timers, struct timer *timer, uint64_t at)
 {
-    if (at < all->soonest) at = all->soonest;
-    if (at >= (a->place ? a->at : UINT64_MAX)) return;
-    if (all->count + 1 >= all->capacity) {
-        all->capacity = all->capacity ? 2 * all->capacity : 64;
-        all->heap = mem_realloc(all->heap, all->capacity * sizeof *all->heap);
+    if (at < timers->earliest_allowed) at = timers->earliest_allowed;
+    if (at >= (timer->heap_index ? timer->at : UINT64_MAX)) return;
+    if (timers->count + 1 >= timers->capacity) {
+        timers->capacity = timers->capacity ? 2 * timers->capacity : 64;
+        timers->heap = mem_realloc(timers->heap, timers->capacity * sizeof *timers->heap);
     }
-    a->at = at;
-    sift(all, a, a->place ? a->place : ++all->count);
+    timer->at = at;
+    sift(timers, timer, timer->heap_index ? timer->heap_index : ++timers->count);
 }
 
-void alarm_clear(struct alarms *all, struct alarm *a)
+void timer_cancel(struct timer_heap *timers, struct timer *timer)
 {
-    if (!a->place) return;
-    ASSERT(all->heap[a->place] == a);
-    struct alarm *last = all->heap[all->count--];
-    if (last != a) sift(all, last, a->place);
-    a->place = 0;
+    if (!timer->heap_index) return;
+    ASSERT(timers->heap[timer->heap_index] == timer);
+    struct timer *last = timers->heap[timers->count--];
+    if (last != timer) sift(timers, last, timer->heap_index);
+    timer->heap_index = 0;
 }
 
-void alarms_ring(struct alarms *all, uint64_t now, uint32_t most)
+void timer_heap_fire(struct timer_heap *timers, uint64_t now, uint32_t count_max)
 {
-    all->soonest = now + 1;
-    for (; most && alarms_next(all) <= now; most--) {
-        struct alarm *a = all->heap[1];
-        alarm_clear(all, a);
-        a->ring(a);
+    timers->earliest_allowed = now + 1;
+    for (; count_max && timer_heap_next(timers) <= now; count_max--) {
+        struct timer *timer = timers->heap[1];
+        timer_cancel(timers, timer);
+        timer->fire(timer);
     }
-    all->soonest = 0;
+    timers->earliest_allowed = 0;
 }
 
-void alarms_deinit(struct alarms *all)
+void timer_heap_deinit(struct timer_heap *timers)
 {
-    mem_free(all->heap);
-    *all = (struct alarms){0};
+    mem_free(timers->heap);
+    *timers = (struct timer_heap){0};
 }

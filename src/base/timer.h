@@ -6,27 +6,27 @@
 
 #include <stdint.h>
 
-struct alarm {
-    void (*ring)(struct alarm *a); /* it is not set any more, and may be set again */
+struct timer {
+    void (*fire)(struct timer *timer); /* it is not set any more, and may be set again */
     uint64_t at;
-    uint32_t place; /* in the heap; 0: not set */
+    uint32_t heap_index; /* in the heap; 0: not set */
 };
 
-struct alarms {          /* {0} is empty */
-    struct alarm **heap; /* from [1] on */
+struct timer_heap {          /* {0} is empty */
+    struct timer **heap; /* from [1] on */
     uint32_t count, capacity;
-    uint64_t soonest; /* that one may be set to */
+    uint64_t earliest_allowed; /* that one may be set to */
 };
 
 /* It rings at `at`, or sooner if it was set to. UINT64_MAX: never. */
-void alarm_set(struct alarms *all, struct alarm *a, uint64_t at);
-void alarm_clear(struct alarms *all, struct alarm *a);
+void timer_set(struct timer_heap *timers, struct timer *timer, uint64_t at);
+void timer_cancel(struct timer_heap *timers, struct timer *timer);
 /* Rings those that are due, `most` at most. What they set waits for a later `now`. */
-void alarms_ring(struct alarms *all, uint64_t now, uint32_t most);
-static inline uint64_t alarms_next(const struct alarms *all)
+void timer_heap_fire(struct timer_heap *timers, uint64_t now, uint32_t count_max);
+static inline uint64_t timer_heap_next(const struct timer_heap *timers)
 {
-    return all->count ? all->heap[1]->at : UINT64_MAX;
+    return timers->count ? timers->heap[1]->at : UINT64_MAX;
 }
-void alarms_deinit(struct alarms *all);
+void timer_heap_deinit(struct timer_heap *timers);
 
 #endif

@@ -69,8 +69,8 @@ int main(int argc, char **argv)
         return EXIT_USAGE;
     }
     const char *name = argv[1];
-    if (strcmp(name, NURSERY_ARGUMENT) == 0)
-        return nursery_main(); /* a node's own; not for people */
+    if (strcmp(name, FORK_SERVER_ARGUMENT) == 0)
+        return fork_server_main(); /* a node's own; not for people */
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) name = "help";
     if (strcmp(name, "--version") == 0 || strcmp(name, "-v") == 0) name = "version";
     /* Files hold data and password hashes. RocksDB and fopen take their modes from the umask. */

@@ -70,7 +70,7 @@ struct buf conn_buf_take(struct host *h)
     return h->spares ? h->spare[--h->spares] : (struct buf){0};
 }
 
-void conn_buf_give(struct host *h, struct buf *b)
+void conn_buf_recycle(struct host *h, struct buf *b)
 {
     if (b->capacity == 0) return;
     if (b->capacity <= HOST_SPARE_BYTES && h->spares < HOST_SPARES) {
@@ -84,7 +84,7 @@ void conn_buf_give(struct host *h, struct buf *b)
 
 /* ---- states ---- */
 
-static void conn_move(struct conn *c, enum conn_state to)
+static void conn_set_state(struct conn *c, enum conn_state to)
 {
     static const uint8_t allowed[CONN_STATES] = {
         [CONN_STARTING] = 1 << CONN_CONNECTING | 1 << CONN_DEAD,
@@ -97,9 +97,9 @@ static void conn_move(struct conn *c, enum conn_state to)
     c->state = (uint8_t)to;
 }
 
-static void conn_count_kept(struct conn *c)
+static void conn_account_input(struct conn *c)
 {
-    io_conn_count_kept(&c->io, c->in.size - c->in_at, c->in.capacity);
+    io_conn_account_input(&c->io, c->in.size - c->in_at, c->in.capacity);
 }
 
 static struct conn *conn_new(struct host *h, enum conn_state state, int fd,
@@ -111,8 +111,8 @@ static struct conn *conn_new(struct host *h, enum conn_state state, int fd,
     c->state = (uint8_t)state;
     list_init(&c->dirty);
     list_init(&c->ready);
-    list_init(&c->life);
-    list_push(&h->conns, &c->life);
+    list_init(&c->state_link);
+    list_push(&h->conns, &c->state_link);
     h->stats.connections++;
     return c;
 }
@@ -121,21 +121,21 @@ static struct conn *conn_new(struct host *h, enum conn_state state, int fd,
  * too (H1, H4). */
 static void conn_kill(struct host *h, struct conn *c)
 {
-    conn_move(c, CONN_DEAD);
+    conn_set_state(c, CONN_DEAD);
     list_remove(&c->ready);
     list_remove(&c->dirty);
-    list_remove(&c->life);
-    list_push(&h->dead, &c->life);
-    if (c->ops) h->ops->cancel(h, c);
+    list_remove(&c->state_link);
+    list_push(&h->dead, &c->state_link);
+    if (c->ops_in_flight) h->ops->cancel(h, c);
 }
 
 /* Sends what is left within HOST_CLOSE_NS, reading and throwing away what comes in. */
 static void conn_flush_and_kill(struct host *h, struct conn *c)
 {
-    conn_move(c, CONN_FLUSHING);
+    conn_set_state(c, CONN_FLUSHING);
     c->deadline = host_now() + HOST_CLOSE_NS;
-    list_remove(&c->life);
-    list_push(&h->closing, &c->life);
+    list_remove(&c->state_link);
+    list_push(&h->closing, &c->state_link);
     conn_dirty(&h->io, &c->io);
     conn_make_ready(h, c);
 }
@@ -148,25 +148,25 @@ static void conn_finish(struct host *h, struct conn *c, int error)
         conn_flush_and_kill(h, c);
     else
         conn_kill(h, c);
-    if (!c->untold) c->io.handler->closed(c->io.ctx, &c->io, error);
+    if (!c->unannounced) c->io.handler->closed(c->io.ctx, &c->io, error);
 }
 
-void conn_refuse(struct host *h, struct conn *c, int error)
+void conn_reject(struct host *h, struct conn *c, int error)
 {
-    c->lent ? conn_kill(h, c) : conn_flush_and_kill(h, c);
-    if (!c->untold) c->io.handler->closed(c->io.ctx, &c->io, error);
+    c->on_pool_thread ? conn_kill(h, c) : conn_flush_and_kill(h, c);
+    if (!c->unannounced) c->io.handler->closed(c->io.ctx, &c->io, error);
 }
 
 static void conn_free(struct host *h, struct conn *c)
 {
-    ASSERT(c->state == CONN_DEAD && c->ops == 0);
+    ASSERT(c->state == CONN_DEAD && c->ops_in_flight == 0);
     if (c->fd >= 0) close(c->fd);
-    secure_free(c->secure);
-    conn_buf_give(h, &c->in);
-    conn_count_kept(c);
-    conn_buf_give(h, &c->sending);
-    conn_buf_give(h, &c->io.out);
-    list_remove(&c->life);
+    tls_conn_free(c->tls);
+    conn_buf_recycle(h, &c->in);
+    conn_account_input(c);
+    conn_buf_recycle(h, &c->sending);
+    conn_buf_recycle(h, &c->io.out);
+    list_remove(&c->state_link);
     list_remove(&c->dirty);
     list_remove(&c->ready);
     h->stats.connections--;
@@ -177,8 +177,8 @@ void conn_reap(struct host *h)
 {
     for (struct list *link = h->dead.next, *next; link != &h->dead; link = next) {
         next = link->next;
-        struct conn *c = LIST_OF(link, struct conn, life);
-        if (c->ops == 0 && !c->lent) conn_free(h, c);
+        struct conn *c = LIST_OF(link, struct conn, state_link);
+        if (c->ops_in_flight == 0 && !c->on_pool_thread) conn_free(h, c);
     }
     for (struct list *link = h->dead_listeners.next, *next; link != &h->dead_listeners;
          link = next) {
@@ -210,46 +210,46 @@ static size_t conn_offer(struct conn *c, struct bytes s)
     return used;
 }
 
-static void conn_offer_held(struct host *h, struct conn *c)
+static void conn_offer_buffered(struct host *h, struct conn *c)
 {
     size_t left = c->in.size - c->in_at;
     if (left) c->in_at += conn_offer(c, bytes_of(c->in.data + c->in_at, left));
     if (c->in_at == c->in.size) {
         c->in_at = 0;
-        conn_buf_give(h, &c->in);
+        conn_buf_recycle(h, &c->in);
     } else if (c->in_at > c->in.size / 2) { /* so that each byte is moved at most once on average */
         buf_drop_front(&c->in, c->in_at);
         c->in_at = 0;
     }
-    conn_count_kept(c);
+    conn_account_input(c);
 }
 
-static void conn_hold(struct host *h, struct conn *c, const uint8_t *data, size_t size)
+static void conn_buffer_input(struct host *h, struct conn *c, const uint8_t *data, size_t size)
 {
     if (size == 0) return;
     if (c->in.capacity == 0) c->in = conn_buf_take(h);
     buf_append(&c->in, data, size);
-    conn_count_kept(c);
+    conn_account_input(c);
 }
 
-void conn_take(struct conn *c, struct bytes plain)
+void conn_deliver(struct conn *c, struct bytes plain)
 {
     struct host *h = host_of(c->io.io);
-    c->heard_turn = h->stats.turns;
+    c->last_input_iteration = h->stats.iterations;
     if (c->paused || c->in.size > c->in_at) {
-        conn_hold(h, c, plain.data, plain.size);
-        if (!c->paused) conn_offer_held(h, c);
+        conn_buffer_input(h, c, plain.data, plain.size);
+        if (!c->paused) conn_offer_buffered(h, c);
         return;
     }
     size_t used = conn_offer(c, plain);
-    if (c->state == CONN_OPEN) conn_hold(h, c, plain.data + used, plain.size - used);
+    if (c->state == CONN_OPEN) conn_buffer_input(h, c, plain.data + used, plain.size - used);
 }
 
 void conn_received(struct conn *c, const void *data, size_t size)
 {
     host_of(c->io.io)->stats.reads++;
     if (c->state != CONN_OPEN || c->error) return;
-    c->secure ? secure_received(c, bytes_of(data, size)) : conn_take(c, bytes_of(data, size));
+    c->tls ? tls_conn_received(c, bytes_of(data, size)) : conn_deliver(c, bytes_of(data, size));
 }
 
 void conn_eof(struct conn *c)
@@ -301,7 +301,7 @@ void conn_dirty(struct io *io, struct io_conn *ic)
  * have seen it. */
 static void conn_flushed(struct host *h, struct conn *c)
 {
-    conn_move(c, CONN_LINGERING);
+    conn_set_state(c, CONN_LINGERING);
     if (c->eof || shutdown(c->fd, SHUT_WR) != 0) conn_kill(h, c);
 }
 
@@ -310,17 +310,17 @@ static void conn_flush(struct host *h, struct conn *c)
 {
     if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
     if (c->error) return;
-    if (c->secure) secure_seal(c);
+    if (c->tls) tls_conn_encrypt(c);
     size_t backlog = io_conn_backlog(&c->io);
-    if (backlog >= IO_OUT_HIGH) c->io.above = true;
+    if (backlog >= IO_OUT_HIGH) c->io.wants_drained = true;
     if (c->send_busy) return;
 
     if (backlog == 0) {
-        conn_buf_give(h, &c->io.out);
+        conn_buf_recycle(h, &c->io.out);
         if (c->state == CONN_FLUSHING) conn_flushed(h, c);
         return;
     }
-    if (c->secure && c->sending.size == 0) return; /* until the handshake is done */
+    if (c->tls && c->sending.size == 0) return; /* until the handshake is done */
     if (c->sending.size == 0) { /* nothing is under way, so the two may change places (H2) */
         struct buf empty = c->sending;
         c->sending = c->io.out;
@@ -350,13 +350,13 @@ void conn_sent(struct conn *c, size_t size)
     if (c->sent == c->sending.size) {
         c->sent = 0;
         c->sending.size = 0;
-        conn_buf_give(h, &c->sending);
+        conn_buf_recycle(h, &c->sending);
     }
     if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
 
     size_t backlog = io_conn_backlog(&c->io);
-    if (c->io.above && backlog < IO_OUT_LOW) {
-        c->io.above = false;
+    if (c->io.wants_drained && backlog < IO_OUT_LOW) {
+        c->io.wants_drained = false;
         c->drained = true;
         conn_make_ready(h, c);
     }
@@ -370,10 +370,10 @@ void conn_send_last(struct io *io, struct io_conn *ic, struct bytes message)
 {
     struct conn *c = conn_of(ic);
     (void)io;
-    if (c->state != CONN_OPEN || c->lent || c->io.sending) return;
-    if (c->secure) { /* allocates: on a damaged heap the process dies without sending */
+    if (c->state != CONN_OPEN || c->on_pool_thread || c->io.sending) return;
+    if (c->tls) { /* allocates: on a damaged heap the process dies without sending */
         c->io.out = buf_copy(message);
-        secure_seal(c);
+        tls_conn_encrypt(c);
         message = buf_bytes(&c->sending);
     }
     if (send(c->fd, message.data, message.size, MSG_NOSIGNAL | MSG_DONTWAIT) > 0)
@@ -386,7 +386,7 @@ static void conn_opened(struct host *h, struct conn *c, enum tls_role role)
 {
     if (c->io.out.size) conn_dirty(&h->io, &c->io);
     h->ops->attach(h, c);
-    role ? secure_begin(h, c, role) : c->io.handler->opened(c->io.ctx, &c->io);
+    role ? tls_conn_begin(h, c, role) : c->io.handler->opened(c->io.ctx, &c->io);
 }
 
 /* Keepalive finds dead peers of idle connections in about two minutes. Accepted sockets have it
@@ -409,7 +409,7 @@ struct io_conn *conn_connect(struct io *io, const char *address, const struct io
     socklen_t size;
     if (host_address_parse(address, &c->address, &size))
         host_address_print(&c->address, c->io.peer, sizeof c->io.peer);
-    else if (names_look(h, c, address))
+    else if (dns_resolve(h, c, address))
         return &c->io;
     else
         c->error = -EINVAL;
@@ -425,7 +425,7 @@ static void conn_start(struct host *h, struct conn *c)
         return;
     }
     conn_tune(c->fd);
-    conn_move(c, CONN_CONNECTING);
+    conn_set_state(c, CONN_CONNECTING);
     h->ops->connect(h, c);
 }
 
@@ -436,16 +436,16 @@ void conn_connected(struct conn *c, int error)
         conn_broken(c, error);
         return;
     }
-    conn_move(c, CONN_OPEN);
-    conn_opened(host_of(c->io.io), c, host_of(c->io.io)->dials);
+    conn_set_state(c, CONN_OPEN);
+    conn_opened(host_of(c->io.io), c, host_of(c->io.io)->connect_role);
 }
 
-static void conn_make_room(struct host *h)
+static void conn_evict_one(struct host *h)
 {
     if (!list_empty(&h->closing))
-        conn_kill(h, LIST_OF(h->closing.next, struct conn, life));
-    else if (!list_empty(&h->shaking))
-        conn_finish(h, LIST_OF(h->shaking.next, struct conn, life), -EMFILE);
+        conn_kill(h, LIST_OF(h->closing.next, struct conn, state_link));
+    else if (!list_empty(&h->handshaking))
+        conn_finish(h, LIST_OF(h->handshaking.next, struct conn, state_link), -EMFILE);
 }
 
 void conn_accepted(struct io_listener *l, int fd)
@@ -464,7 +464,7 @@ void conn_accepted(struct io_listener *l, int fd)
         close(fd);
         return;
     }
-    if (h->stats.connections >= h->conns_max) conn_make_room(h);
+    if (h->stats.connections >= h->conns_max) conn_evict_one(h);
     struct conn *c = conn_new(h, CONN_OPEN, fd, l->handler, l->ctx);
     socklen_t size = sizeof c->address;
     if (getpeername(fd, &c->address.any, &size) == 0)
@@ -496,8 +496,8 @@ int conn_listen(struct io *io, const char *address, const struct io_handler *han
     socklen_t size;
     int fd;
     *out = NULL;
-    enum tls_role role = bytes_begins(bytes_str(address), HOST_TLS)         ? TLS_SERVES
-                         : bytes_begins(bytes_str(address), HOST_TLS_NODES) ? TLS_ADMITS
+    enum tls_role role = bytes_starts_with(bytes_str(address), HOST_TLS)         ? TLS_ACCEPT_CLIENT
+                         : bytes_starts_with(bytes_str(address), HOST_TLS_NODES) ? TLS_ACCEPT_NODE
                                                                             : TLS_NONE;
     if (role) address = strrchr(address, '/') + 1;
     if ((role && !h->tls) || !host_address_parse(address, &a, &size)) return -EINVAL;
@@ -551,16 +551,16 @@ static void conn_step_open(struct host *h, struct conn *c)
     }
     if (c->resumed && !c->paused) {
         c->resumed = false;
-        conn_offer_held(h, c);
+        conn_offer_buffered(h, c);
         if (c->state != CONN_OPEN) return;
         if (c->eof) conn_make_ready(h, c); /* the end comes a turn after the last bytes */
-        c->heard_turn = h->stats.turns;
+        c->last_input_iteration = h->stats.iterations;
     }
     if (c->error) {
         conn_make_ready(h, c);
     } else if (!c->eof) {
         if (conn_reading(c)) h->ops->read(h, c);
-    } else if (c->heard_turn == h->stats.turns) {
+    } else if (c->last_input_iteration == h->stats.iterations) {
         conn_make_ready(h, c);
     } else {
         conn_step_ended(h, c);
@@ -573,7 +573,7 @@ static void conn_step(struct host *h, struct conn *c)
     case CONN_STARTING:
         if (c->error)
             conn_finish(h, c, c->error);
-        else if (!c->lent)
+        else if (!c->on_pool_thread)
             conn_start(h, c);
         break;
     case CONN_CONNECTING:
@@ -582,7 +582,7 @@ static void conn_step(struct host *h, struct conn *c)
     case CONN_OPEN:
         if (c->error)
             conn_finish(h, c, c->error);
-        else if (!c->lent)
+        else if (!c->on_pool_thread)
             conn_step_open(h, c);
         break;
     case CONN_FLUSHING:
@@ -611,10 +611,10 @@ void conn_step_all(struct host *h, uint64_t now)
     for (struct list *link; (link = list_pop(&ready));)
         conn_step(h, LIST_OF(link, struct conn, ready));
 
-    secure_step_all(h, now);
+    tls_conn_step_all(h, now);
     while (!list_empty(
         &h->closing)) { /* in order of their deadlines: the time allowed is the same for all */
-        struct conn *c = LIST_OF(h->closing.next, struct conn, life);
+        struct conn *c = LIST_OF(h->closing.next, struct conn, state_link);
         if (c->deadline > now) break;
         conn_kill(h, c);
     }
@@ -629,10 +629,10 @@ void conn_step_all(struct host *h, uint64_t now)
 uint64_t conn_deadline(struct host *h)
 {
     uint64_t deadline = UINT64_MAX;
-    if (!list_empty(&h->closing)) deadline = LIST_OF(h->closing.next, struct conn, life)->deadline;
-    if (!list_empty(&h->shaking) &&
-        LIST_OF(h->shaking.next, struct conn, life)->deadline < deadline)
-        deadline = LIST_OF(h->shaking.next, struct conn, life)->deadline;
+    if (!list_empty(&h->closing)) deadline = LIST_OF(h->closing.next, struct conn, state_link)->deadline;
+    if (!list_empty(&h->handshaking) &&
+        LIST_OF(h->handshaking.next, struct conn, state_link)->deadline < deadline)
+        deadline = LIST_OF(h->handshaking.next, struct conn, state_link)->deadline;
     for (struct list *link = h->listeners.next; link != &h->listeners; link = link->next) {
         const struct io_listener *l = LIST_OF(link, struct io_listener, link);
         if (!l->armed && l->paused_until < deadline)
@@ -645,7 +645,7 @@ void conn_drop_all(struct host *h)
 {
     while (!list_empty(&h->listeners))
         conn_unlisten(&h->io, LIST_OF(h->listeners.next, struct io_listener, link));
-    while (!list_empty(&h->closing)) conn_kill(h, LIST_OF(h->closing.next, struct conn, life));
-    while (!list_empty(&h->shaking)) conn_kill(h, LIST_OF(h->shaking.next, struct conn, life));
-    while (!list_empty(&h->conns)) conn_kill(h, LIST_OF(h->conns.next, struct conn, life));
+    while (!list_empty(&h->closing)) conn_kill(h, LIST_OF(h->closing.next, struct conn, state_link));
+    while (!list_empty(&h->handshaking)) conn_kill(h, LIST_OF(h->handshaking.next, struct conn, state_link));
+    while (!list_empty(&h->conns)) conn_kill(h, LIST_OF(h->conns.next, struct conn, state_link));
 }

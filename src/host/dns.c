@@ -14,17 +14,17 @@
 
 #define SECOND_NS     1000000000ull
 #define SLOW_NS       (SECOND_NS / 2)
-#define KEEP_NS       (5 * SECOND_NS)  /* the answer of a slow lookup */
+#define CACHE_NS       (5 * SECOND_NS)  /* the answer of a slow lookup */
 #define WARN_EVERY_NS (60 * SECOND_NS) /* for one address */
 
-struct name {
+struct dns_entry {
     struct pool_job job;
     struct list link; /* host.names */
     struct host *host;
     char hostname[256], port[8];
     struct list waiters;
     bool in_flight;
-    uint64_t started_at, kept_until, quiet_until; /* host_now() */
+    uint64_t started_at, cached_until, quiet_until; /* host_now() */
     /* These belong to the pool thread while the lookup is in flight. */
     union host_address address; /* family 0: none was found */
     int error;                  /* of getaddrinfo */
@@ -38,7 +38,7 @@ struct waiter {
 /* Nodes listen on IPv4 unless they are told otherwise, so that goes first. */
 static void lookup_run(struct pool_job *job)
 {
-    struct name *n = (struct name *)job;
+    struct dns_entry *n = (struct dns_entry *)job;
     struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM}, *found = NULL;
     n->address = (union host_address){0};
     n->error = getaddrinfo(n->hostname, n->port, &hints, &found);
@@ -51,7 +51,7 @@ static void lookup_run(struct pool_job *job)
     freeaddrinfo(found);
 }
 
-static void warn(struct name *n, const char *outcome, const char *reason)
+static void warn(struct dns_entry *n, const char *outcome, const char *reason)
 {
     uint64_t now = host_now();
     if (now < n->quiet_until) return;
@@ -64,13 +64,13 @@ static void warn(struct name *n, const char *outcome, const char *reason)
 static struct conn *waiter_free(struct waiter *w)
 {
     struct conn *c = w->conn;
-    c->lent = false;
+    c->on_pool_thread = false;
     list_remove(&w->link);
     mem_free(w);
     return c;
 }
 
-static void answer(const struct name *n, struct conn *c)
+static void deliver_result(const struct dns_entry *n, struct conn *c)
 {
     c->address = n->address;
     if (!n->address.any.sa_family)
@@ -81,28 +81,28 @@ static void answer(const struct name *n, struct conn *c)
 
 static void lookup_finish(struct pool_job *job)
 {
-    struct name *n = (struct name *)job;
+    struct dns_entry *n = (struct dns_entry *)job;
     uint64_t now = host_now();
     n->in_flight = false;
     if (n->error) {
         warn(n, "failed", gai_strerror(n->error));
     } else if (now - n->started_at >= SLOW_NS) {
         warn(n, "succeeded", "the name server is slow");
-        n->kept_until = now + KEEP_NS;
+        n->cached_until = now + CACHE_NS;
     }
     while (!list_empty(&n->waiters))
-        answer(n, waiter_free(LIST_OF(n->waiters.next, struct waiter, link)));
+        deliver_result(n, waiter_free(LIST_OF(n->waiters.next, struct waiter, link)));
 }
 
 static void lookup_drop(struct pool_job *job)
 {
-    struct name *n = (struct name *)job;
+    struct dns_entry *n = (struct dns_entry *)job;
     while (!list_empty(&n->waiters))
         (void)waiter_free(LIST_OF(n->waiters.next, struct waiter, link));
 }
 
 /* Releases the abandoned dials, so that a lookup that hangs does not accumulate connections. */
-static void drop_dead_waiters(struct name *n)
+static void drop_dead_waiters(struct dns_entry *n)
 {
     for (struct list *l = n->waiters.next, *next; l != &n->waiters; l = next) {
         struct waiter *w = LIST_OF(l, struct waiter, link);
@@ -112,44 +112,44 @@ static void drop_dead_waiters(struct name *n)
 }
 
 /* Returns the entry for an address, which is made if needed. Frees the expired entries. */
-static struct name *name_for(struct host *h, const char *hostname, const char *port)
+static struct dns_entry *dns_entry_for(struct host *h, const char *hostname, const char *port)
 {
     uint64_t now = host_now();
-    for (struct list *l = h->names.next, *next; l != &h->names; l = next) {
-        struct name *n = LIST_OF(l, struct name, link);
+    for (struct list *l = h->dns_entries.next, *next; l != &h->dns_entries; l = next) {
+        struct dns_entry *n = LIST_OF(l, struct dns_entry, link);
         next = l->next;
         if (strcmp(n->hostname, hostname) == 0 && strcmp(n->port, port) == 0) return n;
-        if (n->in_flight || now < n->kept_until || now < n->quiet_until) continue;
+        if (n->in_flight || now < n->cached_until || now < n->quiet_until) continue;
         list_remove(l);
         mem_free(n);
     }
-    struct name *n = mem_zalloc(sizeof *n);
+    struct dns_entry *n = mem_zalloc(sizeof *n);
     n->job = (struct pool_job){.run = lookup_run, .finish = lookup_finish, .drop = lookup_drop};
     n->host = h;
     (void)snprintf(n->hostname, sizeof n->hostname, "%s", hostname);
     (void)snprintf(n->port, sizeof n->port, "%s", port);
     list_init(&n->waiters);
-    list_push(&h->names, &n->link);
+    list_push(&h->dns_entries, &n->link);
     return n;
 }
 
-static void wait_for_lookup(struct name *n, struct conn *c)
+static void wait_for_lookup(struct dns_entry *n, struct conn *c)
 {
     struct waiter *w = mem_alloc(sizeof *w);
     drop_dead_waiters(n);
     w->conn = c;
-    c->lent = true;
+    c->on_pool_thread = true;
     list_push(&n->waiters, &w->link);
     if (!n->in_flight) {
         n->in_flight = true;
         n->started_at = host_now();
-        pool_push(n->host->name_pool, &n->job);
+        pool_push(n->host->dns_pool, &n->job);
     } else if (host_now() - n->started_at >= SLOW_NS) {
         warn(n, "is still running", "the name server is slow or unreachable");
     }
 }
 
-bool names_look(struct host *h, struct conn *c, const char *address)
+bool dns_resolve(struct host *h, struct conn *c, const char *address)
 {
     const char *colon = strrchr(address, ':');
     char hostname[256], port_text[8];
@@ -160,15 +160,15 @@ bool names_look(struct host *h, struct conn *c, const char *address)
     (void)snprintf(hostname, sizeof hostname, "%.*s", (int)(colon - address), address);
     (void)snprintf(port_text, sizeof port_text, "%d", (int)port);
     (void)snprintf(c->io.peer, sizeof c->io.peer, "%s", address);
-    struct name *n = name_for(h, hostname, port_text);
-    if (host_now() < n->kept_until)
-        answer(n, c);
+    struct dns_entry *n = dns_entry_for(h, hostname, port_text);
+    if (host_now() < n->cached_until)
+        deliver_result(n, c);
     else
         wait_for_lookup(n, c);
     return true;
 }
 
-void names_free(struct host *h)
+void dns_free(struct host *h)
 {
-    for (struct list *l; (l = list_pop(&h->names));) mem_free(LIST_OF(l, struct name, link));
+    for (struct list *l; (l = list_pop(&h->dns_entries));) mem_free(LIST_OF(l, struct dns_entry, link));
 }

@@ -36,12 +36,12 @@ static void host_epoll_add(struct poller *p, int fd, uint32_t events, void *ptr)
     ASSERT(!failed || errno == ENOMEM || errno == ENOSPC);
 }
 
-static int host_epoll_start(struct host *h, char *why, size_t why_size)
+static int host_epoll_start(struct host *h, char *reason, size_t why_size)
 {
     int fd = epoll_create1(EPOLL_CLOEXEC);
     if (fd < 0) {
         int error = -errno;
-        (void)snprintf(why, why_size, "epoll_create");
+        (void)snprintf(reason, why_size, "epoll_create");
         return error;
     }
     h->poller = mem_alloc(sizeof *h->poller);
@@ -149,7 +149,7 @@ static void host_epoll_wait(struct host *h, uint64_t deadline)
 {
     struct poller *p = h->poller;
     int n = host_epoll_sleep(p, deadline);
-    turns_begin(h, host_now());
+    loop_stats_begin(h, host_now());
     ASSERT(n >= 0 || errno == EINTR);
     for (int i = 0; i < n; i++) {
         void *ptr = p->events[i].data.ptr;
@@ -241,7 +241,7 @@ static void host_epoll_send(struct host *h, struct conn *c)
 static void host_epoll_cancel(struct host *h, struct conn *c)
 {
     (void)h;
-    ASSERT(c->ops == 0); /* here nothing is ever under way: closing the descriptor is all */
+    ASSERT(c->ops_in_flight == 0); /* here nothing is ever under way: closing the descriptor is all */
 }
 
 const struct poller_ops epoll_ops = {

@@ -6,7 +6,7 @@
 static bool fault_set(struct fault *f, struct bytes name, uint64_t value)
 {
     if (bytes_equal(name, BYTES("write-eio-after"))) return f->write_eio_after = value, true;
-    if (bytes_equal(name, BYTES("enospc-room"))) return f->room_max = value, true;
+    if (bytes_equal(name, BYTES("enospc-room"))) return f->disk_free_bytes_max = value, true;
     if (bytes_equal(name, BYTES("dsync-delay-ms")))
         return f->dsync_delay_ns = value * 1000000, true;
     return false;
@@ -15,7 +15,7 @@ static bool fault_set(struct fault *f, struct bytes name, uint64_t value)
 bool fault_parse(struct fault *f, const char *text, char *error, size_t error_size)
 {
     f->write_eio_after = UINT64_MAX;
-    f->room_max = INT64_MAX;
+    f->disk_free_bytes_max = INT64_MAX;
     f->dsync_delay_ns = 0;
     atomic_init(&f->writes, 0);
 

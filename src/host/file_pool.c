@@ -18,31 +18,31 @@
 
 /* So long after computing was last given out it is taken to go on: on this machine, if not in this
  * node, for a job ends on one node before it ends on another. */
-#define FILE_POOL_COMPUTES_NS 5000000000u
+#define FILE_POOL_AFTER_BATCH_NS 5000000000u
 
 /* ---- the choice ---- */
 
 /* "" if there is no such file. */
-static void file_pool_word(const char *queue, const char *name, char word[32])
+static void read_sysfs_value(const char *queue, const char *name, char value[32])
 {
     char path[512];
     (void)snprintf(path, sizeof path, "%s/%s", queue, name);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd < 0 ? -1 : read(fd, word, 31);
-    word[n > 0 ? n : 0] = 0;
-    word[strcspn(word, "\n")] = 0;
+    ssize_t n = fd < 0 ? -1 : read(fd, value, 31);
+    value[n > 0 ? n : 0] = 0;
+    value[strcspn(value, "\n")] = 0;
     if (fd >= 0) close(fd);
 }
 
-bool file_pool_queue_flushes(const char *queue)
+bool file_pool_queue_needs_flush(const char *queue)
 {
     char cache[32], fua[32];
-    file_pool_word(queue, "write_cache", cache);
-    file_pool_word(queue, "fua", fua);
+    read_sysfs_value(queue, "write_cache", cache);
+    read_sysfs_value(queue, "fua", fua);
     return strcmp(cache, "write back") == 0 && strcmp(fua, "1") != 0;
 }
 
-bool file_pool_flushes(int dir_fd)
+bool file_pool_disk_needs_flush(int dir_fd)
 {
     struct stat st;
     char queue[128];
@@ -50,16 +50,16 @@ bool file_pool_flushes(int dir_fd)
     int n =
         snprintf(queue, sizeof queue, "/sys/dev/block/%u:%u/", major(st.st_dev), minor(st.st_dev));
     (void)snprintf(queue + n, sizeof queue - (size_t)n, "queue");
-    if (file_pool_queue_flushes(queue)) return true;
+    if (file_pool_queue_needs_flush(queue)) return true;
     (void)snprintf(queue + n, sizeof queue - (size_t)n, "../queue"); /* of a partition */
-    return file_pool_queue_flushes(queue);
+    return file_pool_queue_needs_flush(queue);
 }
 
-bool file_pool_writes(const struct host *h, uint64_t now)
+bool file_pool_handles_writes(const struct host *h, uint64_t now)
 {
     return h->writes == HOST_WRITES_BY_THREADS ||
-           (h->writes == HOST_WRITES_AUTO && h->computed_at &&
-            now - h->computed_at < FILE_POOL_COMPUTES_NS);
+           (h->writes == HOST_WRITES_AUTO && h->batch_started_at &&
+            now - h->batch_started_at < FILE_POOL_AFTER_BATCH_NS);
 }
 
 /* ---- operations ---- */

@@ -346,7 +346,7 @@ static bool files_aligned(const void *data, size_t size, uint64_t offset)
     return (((uintptr_t)data | size | offset) & (IO_BLOCK - 1)) == 0;
 }
 
-int64_t files_read_now(struct io *io, struct io_file *f, void *data, size_t size, uint64_t offset)
+int64_t files_read_blocking(struct io *io, struct io_file *f, void *data, size_t size, uint64_t offset)
 {
     (void)io;
     if (!f->direct || files_aligned(data, size, offset))
@@ -411,7 +411,7 @@ static int files_write_unaligned(struct io_file *f, const void *data, size_t siz
     return failed;
 }
 
-int files_write_now(struct io *io, struct io_file *f, const void *data, size_t size,
+int files_write_blocking(struct io *io, struct io_file *f, const void *data, size_t size,
                     uint64_t offset)
 {
     if (fault_write_fails(&host_of(io)->fault)) return -EIO;
@@ -424,36 +424,36 @@ int files_write_now(struct io *io, struct io_file *f, const void *data, size_t s
 
 /* A write whose report waits: it is to fail without having been tried, or it is done and planted to
  * be slow. */
-struct files_held {
+struct delayed_write {
     struct list link;
     struct io_write *write;
     int error;
     uint64_t due;
 };
 
-static void files_hold(struct host *h, struct io_write *w, int error, uint64_t due)
+static void files_delay_completion(struct host *h, struct io_write *w, int error, uint64_t due)
 {
-    struct files_held *held = mem_alloc(sizeof *held);
-    *held = (struct files_held){.write = w, .error = error, .due = due};
-    list_push(&h->held, &held->link);
+    struct delayed_write *delayed = mem_alloc(sizeof *delayed);
+    *delayed = (struct delayed_write){.write = w, .error = error, .due = due};
+    list_push(&h->delayed_writes, &delayed->link);
 }
 
 void files_step(struct host *h, uint64_t now)
 {
-    while (!list_empty(&h->held)) {
-        struct files_held *held = LIST_OF(h->held.next, struct files_held, link);
-        if (held->due > now) break;
-        struct io_write *w = held->write;
-        int error = held->error;
-        list_remove(&held->link);
-        mem_free(held);
+    while (!list_empty(&h->delayed_writes)) {
+        struct delayed_write *delayed = LIST_OF(h->delayed_writes.next, struct delayed_write, link);
+        if (delayed->due > now) break;
+        struct io_write *w = delayed->write;
+        int error = delayed->error;
+        list_remove(&delayed->link);
+        mem_free(delayed);
         w->done(w->ctx, error);
     }
 }
 
 uint64_t files_deadline(struct host *h)
 {
-    return list_empty(&h->held) ? UINT64_MAX : LIST_OF(h->held.next, struct files_held, link)->due;
+    return list_empty(&h->delayed_writes) ? UINT64_MAX : LIST_OF(h->delayed_writes.next, struct delayed_write, link)->due;
 }
 
 void files_write(struct io *io, struct io_file *f, struct io_write *w)
@@ -462,7 +462,7 @@ void files_write(struct io *io, struct io_file *f, struct io_write *w)
     ASSERT(files_aligned(w->data, w->size, w->offset));
     ASSERT(w->size > 0);
     if (fault_write_fails(&h->fault)) {
-        files_hold(h, w, -EIO, 0);
+        files_delay_completion(h, w, -EIO, 0);
         return;
     }
     atomic_fetch_add(&f->users, 1);
@@ -487,7 +487,7 @@ void files_write_done(struct io_file *f, struct io_write *w, uint64_t since, int
     if (took > h->stats.file_write_ns_max) h->stats.file_write_ns_max = took;
     files_release(f);
     if (h->fault.dsync_delay_ns)
-        files_hold(h, w, error, now + h->fault.dsync_delay_ns);
+        files_delay_completion(h, w, error, now + h->fault.dsync_delay_ns);
     else
         w->done(w->ctx, error);
 }
@@ -530,20 +530,20 @@ int files_list(struct io *io, const char *prefix, void (*each)(void *ctx, const 
     return failed;
 }
 
-int64_t files_room(struct io *io)
+int64_t files_disk_free_bytes(struct io *io)
 {
     struct host *h = host_of(io);
     struct statvfs st;
     if (h->dir_fd < 0) return -EINVAL;
     if (fstatvfs(h->dir_fd, &st) != 0) return -errno;
-    uint64_t room = (uint64_t)st.f_bavail * st.f_frsize;
-    return (int64_t)(room < h->fault.room_max ? room : h->fault.room_max);
+    uint64_t free_bytes = (uint64_t)st.f_bavail * st.f_frsize;
+    return (int64_t)(free_bytes < h->fault.disk_free_bytes_max ? free_bytes : h->fault.disk_free_bytes_max);
 }
 
 void files_stop(struct host *h)
 {
-    for (struct list *link; (link = list_pop(&h->held));)
-        mem_free(LIST_OF(link, struct files_held, link));
+    for (struct list *link; (link = list_pop(&h->delayed_writes));)
+        mem_free(LIST_OF(link, struct delayed_write, link));
     for (struct list *link; (link = list_pop(&h->files));)
         files_free(LIST_OF(link, struct io_file, link));
     if (h->dir_fd >= 0) close(h->dir_fd);

@@ -92,8 +92,8 @@ static void host_io_work(struct io *io, struct io_work *w)
     struct host_work *job = mem_zalloc(sizeof *job);
     *job = (struct host_work){
         {.run = host_work_run, .finish = host_work_finish, .drop = host_work_drop}, w};
-    if (w->batch) h->computed_at = host_now();
-    pool_push(w->batch ? h->batch_pool : w->asked ? h->asked_pool : h->pool, &job->job);
+    if (w->batch) h->batch_started_at = host_now();
+    pool_push(w->batch ? h->batch_pool : w->client_waiting ? h->client_pool : h->pool, &job->job);
 }
 
 static const struct io_ops host_io_ops = {
@@ -114,15 +114,15 @@ static const struct io_ops host_io_ops = {
     .file_size = files_size,
     .file_write = files_write,
     .file_read = files_read,
-    .file_read_now = files_read_now,
-    .file_write_now = files_write_now,
+    .file_read_blocking = files_read_blocking,
+    .file_write_blocking = files_write_blocking,
     .file_rename = files_rename,
     .file_remove = files_remove,
     .file_list = files_list,
-    .room = files_room,
+    .disk_free_bytes = files_disk_free_bytes,
     .work = host_io_work,
-    .doing = turns_doing,
-    .turns = turns_get,
+    .set_activity = loop_stats_set_activity,
+    .loop_stats = loop_stats_get,
 };
 
 void host_log(struct host *h, enum log_level level, const char *format, ...)
@@ -151,13 +151,13 @@ static uint64_t host_raise_descriptors(void)
 static int host_start_poller(struct host *h, enum host_backend backend, char *error,
                              size_t error_size)
 {
-    char why[128] = "";
+    char reason[128] = "";
     if (backend != HOST_EPOLL) {
         h->ops = &uring_ops;
-        int refused = h->ops->start(h, why, sizeof why);
+        int refused = h->ops->start(h, reason, sizeof reason);
         if (refused == 0) return 0;
         if (backend == HOST_URING) {
-            (void)snprintf(error, error_size, "io_uring cannot be used: %s: %s; use epoll", why,
+            (void)snprintf(error, error_size, "io_uring cannot be used: %s: %s; use epoll", reason,
                            strerror(-refused));
             return refused;
         }
@@ -165,19 +165,19 @@ static int host_start_poller(struct host *h, enum host_backend backend, char *er
                  "io_uring cannot be used: %s: %s (often a container's seccomp profile or "
                  "kernel.io_uring_disabled); "
                  "using epoll",
-                 why, strerror(-refused));
+                 reason, strerror(-refused));
     }
     h->ops = &epoll_ops;
-    int failed = h->ops->start(h, why, sizeof why);
+    int failed = h->ops->start(h, reason, sizeof reason);
     if (failed)
-        (void)snprintf(error, error_size, "epoll cannot be used: %s: %s", why, strerror(-failed));
+        (void)snprintf(error, error_size, "epoll cannot be used: %s: %s", reason, strerror(-failed));
     return failed;
 }
 
 static void host_init_lists(struct host *h)
 {
     struct list *all[] = {&h->conns,     &h->closing,        &h->dead, &h->dirty, &h->ready,
-                          &h->listeners, &h->dead_listeners, &h->held, &h->files, &h->shaking};
+                          &h->listeners, &h->dead_listeners, &h->delayed_writes, &h->files, &h->handshaking};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
 }
 
@@ -192,11 +192,11 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     host_init_lists(h);
     pthread_mutex_init(&h->files_mutex, NULL);
     h->pool = pool_new(options->pool_threads ? options->pool_threads : 2, false, host_pool_wake, h);
-    h->asked_pool = pool_new(2, false, host_pool_wake, h);
+    h->client_pool = pool_new(2, false, host_pool_wake, h);
     h->file_pool = pool_new(2, false, host_pool_wake, h);
     h->tls_pool = pool_new(1, false, host_pool_wake, h);
-    h->name_pool = pool_new(NAMES_THREADS_MAX, false, host_pool_wake, h);
-    list_init(&h->names);
+    h->dns_pool = pool_new(DNS_THREADS_MAX, false, host_pool_wake, h);
+    list_init(&h->dns_entries);
     h->batch_pool =
         pool_new(options->batch_threads ? options->batch_threads : 2, true, host_pool_wake, h);
     h->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
@@ -211,8 +211,8 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     if (!fault_parse(&h->fault, options->fault, error, error_size)) goto fail;
     if (options->data_dir && files_start(h, options->data_dir, error, error_size) != 0) goto fail;
     h->writes = options->writes;
-    if (h->writes == HOST_WRITES_AUTO && !file_pool_flushes(h->dir_fd))
-        h->writes = HOST_WRITES_BY_RING;
+    if (h->writes == HOST_WRITES_AUTO && !file_pool_disk_needs_flush(h->dir_fd))
+        h->writes = HOST_WRITES_BY_URING;
     if (host_start_poller(h, options->backend, error, error_size) != 0) goto fail;
     return h;
 
@@ -225,8 +225,8 @@ void host_free(struct host *h)
 {
     if (!h) return;
     ASSERT(!h->entered || pthread_equal(h->thread, pthread_self()));
-    pool_free(h->name_pool), pool_free(h->tls_pool); /* connections wait for them */
-    names_free(h);
+    pool_free(h->dns_pool), pool_free(h->tls_pool); /* connections wait for them */
+    dns_free(h);
     if (h->poller) {
         conn_drop_all(h);
         h->ops->stop(h);
@@ -235,7 +235,7 @@ void host_free(struct host *h)
     }
     pool_free(h->pool);
     pool_free(h->batch_pool);
-    pool_free(h->asked_pool);
+    pool_free(h->client_pool);
     pool_free(h->file_pool);
     files_stop(h);
     tls_context_free(h->tls);
@@ -265,7 +265,7 @@ void host_stats(const struct host *h, struct host_stats *out)
 
 static uint64_t host_earliest(struct host *h, uint64_t deadline)
 {
-    if (host_pressing(h)) return 0;
+    if (host_has_ready_work(h)) return 0;
     uint64_t conns = conn_deadline(h), files = files_deadline(h);
     if (conns < deadline) deadline = conns;
     return files < deadline ? files : deadline;
@@ -277,9 +277,9 @@ static void host_collect(struct host *h)
     atomic_store(&h->wake_sent, false); /* before looking: see host_wake */
     pool_collect(h->pool);
     pool_collect(h->batch_pool);
-    pool_collect(h->asked_pool);
+    pool_collect(h->client_pool);
     pool_collect(h->file_pool);
-    pool_collect(h->name_pool);
+    pool_collect(h->dns_pool);
     pool_collect(h->tls_pool);
 }
 
@@ -299,11 +299,11 @@ void host_run(struct host *h)
         conn_step_all(h, now);
         files_step(h, now);
 
-        deadline = h->io.client.turn ? h->io.client.turn(h->io.client.ctx, host_now()) : UINT64_MAX;
-        h->stats.turns++;
+        deadline = h->io.client.end_iteration ? h->io.client.end_iteration(h->io.client.ctx, host_now()) : UINT64_MAX;
+        h->stats.iterations++;
         conn_flush_all(h);
         conn_reap(h);
-        turns_end(h, host_now());
+        loop_stats_end(h, host_now());
     }
     h->ops->submit(h);
     atomic_store(&h->stopping, false);

@@ -10,7 +10,7 @@
 enum host_backend { HOST_AUTO, HOST_URING, HOST_EPOLL };
 /* Who writes files under io_uring: whichever suits the disk and the moment (file_pool.c), or always
  * the one. */
-enum host_writes { HOST_WRITES_AUTO, HOST_WRITES_BY_RING, HOST_WRITES_BY_THREADS };
+enum host_writes { HOST_WRITES_AUTO, HOST_WRITES_BY_URING, HOST_WRITES_BY_THREADS };
 
 struct host_options {
     const char *data_dir; /* made if missing; locked (flock on "LOCK") while the host lives; NULL:
@@ -64,12 +64,12 @@ struct host_tls {
     const char *ca_file, *crl_file;                 /* by which others' are judged; may be NULL */
     enum host_certs client_certs;                   /* must clients show one? */
     bool certs_name_users;                          /* its common name becomes io_conn.certified */
-    bool clients_choose;                            /* the cipher */
+    bool prefer_client_ciphers;                            /* the cipher */
     bool cluster; /* whoever is dialled is a node, and speaks TLS */
 };
 /* Reads the files, for connections from now on; *ends_s: when the certificate does, since 1970.
  * False: a line is in `error`, and all is as it was. */
-bool host_tls(struct host *h, const struct host_tls *options, int64_t *ends_s, char *error,
+bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s, char *error,
               size_t error_size);
 
 /* The port a listener got, for one that asked for port 0. */
@@ -77,7 +77,7 @@ uint16_t host_listener_port(const struct io_listener *l);
 
 /* Counters for INFO and bench; read by the thread that runs the host. */
 struct host_stats {
-    uint64_t turns;  /* calls of client.turn */
+    uint64_t iterations;  /* calls of client.turn */
     uint64_t waits;  /* visits to the kernel to wait; each at least one system call */
     uint64_t reads;  /* arrivals of bytes */
     uint64_t writes; /* sends started */

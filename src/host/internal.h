@@ -66,7 +66,7 @@ struct conn {
     int fd;
     int error;     /* to be reported by the next step */
     uint8_t state; /* enum conn_state */
-    uint8_t ops;   /* operations of the poller under way (H1) */
+    uint8_t ops_in_flight;   /* operations of the poller under way (H1) */
     bool eof : 1;  /* the other side will send no more */
     bool paused : 1;
     bool resumed : 1;           /* offer held bytes again in the next step */
@@ -76,18 +76,18 @@ struct conn {
     bool recv_stopping : 1;     /* uring: and it is being cancelled */
     bool readable : 1;          /* epoll: there may be something to read */
     bool hung_up : 1;           /* epoll: read on until the end of stream */
-    bool lent : 1;              /* to a thread: for its host's name (dns.c), or a handshake */
-    bool untold : 1;            /* its handler knows nothing of it yet */
-    struct secure *secure;      /* NULL: it speaks no TLS */
+    bool on_pool_thread : 1;              /* to a thread: for its host's name (dns.c), or a handshake */
+    bool unannounced : 1;            /* its handler knows nothing of it yet */
+    struct tls_conn *tls;      /* NULL: it speaks no TLS */
     union host_address address; /* to connect to */
     struct list dirty;          /* in host.dirty: flush it at the end of the turn */
     struct list ready;          /* in host.ready: conn_step it in the next turn */
-    struct list life;           /* in host.conns, .closing or .dead */
+    struct list state_link;           /* in host.conns, .closing or .dead */
     struct buf in;              /* received, not consumed; in_at bytes of it are consumed */
     size_t in_at;
     struct buf sending; /* being sent; `sent` bytes of it are */
     size_t sent;
-    uint64_t heard_turn; /* the turn in which bytes last arrived */
+    uint64_t last_input_iteration; /* the turn in which bytes last arrived */
     uint64_t deadline;   /* in host.closing */
 };
 
@@ -112,7 +112,7 @@ struct io_file {
 
 struct fault {
     uint64_t write_eio_after; /* UINT64_MAX: never */
-    uint64_t room_max;
+    uint64_t disk_free_bytes_max;
     uint64_t dsync_delay_ns;
     atomic_uint_fast64_t writes;
 };
@@ -121,7 +121,7 @@ struct fault {
 struct poller_ops {
     const char *name;
     /* 0, or -errno with `why` filled. On success h->poller is set. */
-    int (*start)(struct host *h, char *why, size_t why_size);
+    int (*start)(struct host *h, char *reason, size_t why_size);
     /* Cancels and waits until nothing is under way, reporting nothing. */
     void (*stop)(struct host *h);
     /* host_run begins on this thread. */
@@ -153,17 +153,17 @@ struct poller_ops {
 
 extern const struct poller_ops uring_ops, epoll_ops;
 
-struct host_turns {                     /* loop_stats.c; times in ns */
-    uint64_t began;                     /* the present one */
-    uint64_t cpu_at, cpu_ns, since_cpu; /* the thread's processor time, when it was last read, and
+struct host_loop_stats {                     /* loop_stats.c; times in ns */
+    uint64_t began_at;                     /* the present one */
+    uint64_t cpu_at, cpu_ns, busy_since_cpu_ns; /* the thread's processor time, when it was last read, and
                                            what turns took since, by the clock */
-    const char *part, *longest_part;    /* what it does now, and did longest in this turn */
-    uint32_t part_group, longest_group;
-    uint64_t part_began, part_ns;         /* by the coarse clock */
-    struct io_turns sum;                  /* without `lately` */
-    struct io_turn minute, minute_before; /* the longest of each; the minute began at minute_at */
+    const char *activity, *longest_activity;    /* what it does now, and did longest in this turn */
+    uint32_t activity_group, longest_group;
+    uint64_t activity_began_at, longest_activity_ns;         /* by the coarse clock */
+    struct io_loop_stats total;                  /* without `lately` */
+    struct io_iteration minute, previous_minute; /* the longest of each; the minute began at minute_at */
     uint64_t minute_at, warned_at;
-    unsigned unsaid; /* log lines since warned_at */
+    unsigned suppressed_warnings; /* log lines since warned_at */
 };
 
 struct host {
@@ -179,22 +179,22 @@ struct host {
     bool woken;       /* a wake arrived and is to be looked after */
     pthread_t thread; /* of host_run, once entered */
     struct list conns, closing, dead, dirty, ready, listeners, dead_listeners;
-    struct list held; /* file operations whose report is due later (struct files_held) */
+    struct list delayed_writes; /* file operations whose report is due later (struct files_held) */
     struct buf spare[HOST_SPARES];
     unsigned spares;
     uint64_t conns_max;      /* beyond it those go that their handlers do not count */
     struct pool *pool;       /* io_work */
     struct pool *batch_pool; /* ... that is `batch` */
-    struct pool *asked_pool; /* ... that is `asked` */
-    struct pool *name_pool;  /* dns.c */
-    struct list names;       /* dns.c: those dialled recently */
+    struct pool *client_pool; /* ... that is `asked` */
+    struct pool *dns_pool;  /* dns.c */
+    struct list dns_entries;       /* dns.c: those dialled recently */
     struct pool *file_pool;  /* file_pool.c: never behind slow work */
     enum host_writes writes; /* AUTO: by threads for a while after computed_at */
-    uint64_t computed_at;    /* when work that is `batch` was last given out; 0: never */
+    uint64_t batch_started_at;    /* when work that is `batch` was last given out; 0: never */
     struct tls_context *tls; /* from here on: tls_conn.c */
-    enum tls_role dials;
+    enum tls_role connect_role;
     struct pool *tls_pool;
-    struct list shaking; /* by their deadlines */
+    struct list handshaking; /* by their deadlines */
     unsigned handshakes;
     size_t handshake_shared_bytes; /* in use, of HANDSHAKE_SHARED_BYTES (tls_conn.c) */
     uint64_t tls_warn_at;
@@ -205,7 +205,7 @@ struct host {
     pthread_mutex_t files_mutex; /* over `files`: any thread opens and closes */
     struct list files;
     struct host_stats stats;
-    struct host_turns turns;
+    struct host_loop_stats loop_stats;
 };
 
 static inline struct host *host_of(struct io *io)
@@ -221,7 +221,7 @@ void host_wake(struct host *h); /* any thread, or a signal handler */
 void host_log(struct host *h, enum log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* The loop has something to do at once. */
-static inline bool host_pressing(const struct host *h)
+static inline bool host_has_ready_work(const struct host *h)
 {
     return h->woken || !list_empty(&h->ready) || !list_empty(&h->dirty);
 }
@@ -238,8 +238,8 @@ void conn_broken(struct conn *c, int error); /* -errno; told to the client in a 
 void conn_sent(struct conn *c, size_t size);
 static inline bool conn_reading(const struct conn *c)
 {
-    return !c->eof && !c->lent &&
-           (c->state == CONN_OPEN ? !c->paused || io_conn_keeps(&c->io)
+    return !c->eof && !c->on_pool_thread &&
+           (c->state == CONN_OPEN ? !c->paused || io_conn_reads_while_paused(&c->io)
                                   : c->state == CONN_FLUSHING || c->state == CONN_LINGERING);
 }
 static inline void conn_make_ready(struct host *h, struct conn *c)
@@ -248,11 +248,11 @@ static inline void conn_make_ready(struct host *h, struct conn *c)
 }
 
 /* For tls_conn.c. */
-void conn_take(struct conn *c, struct bytes plain);
-void conn_refuse(struct host *h, struct conn *c,
+void conn_deliver(struct conn *c, struct bytes plain);
+void conn_reject(struct host *h, struct conn *c,
                  int error); /* ends it, behind what waits to be sent */
 struct buf conn_buf_take(struct host *h);
-void conn_buf_give(struct host *h, struct buf *b);
+void conn_buf_recycle(struct host *h, struct buf *b);
 
 /* For host.c. */
 void conn_step_all(struct host *h, uint64_t now);
@@ -273,26 +273,26 @@ void conn_dirty(struct io *io, struct io_conn *c);
 
 /* ---- tls_conn.c ---- */
 
-void secure_begin(struct host *h, struct conn *c, enum tls_role role);
-void secure_received(struct conn *c, struct bytes in);
-void secure_seal(struct conn *c); /* fills `sending`, if that is empty; counts io.sending anew */
-void secure_step_all(struct host *h, uint64_t now);
-void secure_free(struct secure *s); /* may be NULL */
+void tls_conn_begin(struct host *h, struct conn *c, enum tls_role role);
+void tls_conn_received(struct conn *c, struct bytes in);
+void tls_conn_encrypt(struct conn *c); /* fills `sending`, if that is empty; counts io.sending anew */
+void tls_conn_step_all(struct host *h, uint64_t now);
+void tls_conn_free(struct tls_conn *s); /* may be NULL */
 
 /* ---- loop_stats.c ---- */
 
 /* A poller woke up; called again before turns_end, the turn begins anew (nothing happened). */
-void turns_begin(struct host *h, uint64_t now);
-void turns_end(struct host *h, uint64_t now);
-void turns_doing(struct io *io, const char *what, uint32_t group);
-void turns_get(struct io *io, struct io_turns *out);
+void loop_stats_begin(struct host *h, uint64_t now);
+void loop_stats_end(struct host *h, uint64_t now);
+void loop_stats_set_activity(struct io *io, const char *activity, uint32_t group);
+void loop_stats_get(struct io *io, struct io_loop_stats *out);
 
 /* ---- dns.c ---- */
 
-#define NAMES_THREADS_MAX 64     /* one for each node of the largest cluster */
-void names_free(struct host *h); /* after the name pool is freed */
+#define DNS_THREADS_MAX 64     /* one for each node of the largest cluster */
+void dns_free(struct host *h); /* after the name pool is freed */
 /* Finds c's address, "name:port", and makes it ready. False: no such address. */
-bool names_look(struct host *h, struct conn *c, const char *address);
+bool dns_resolve(struct host *h, struct conn *c, const char *address);
 
 /* ---- files.c ---- */
 
@@ -313,14 +313,14 @@ void files_close(struct io *io, struct io_file *f);
 uint64_t files_size(struct io *io, struct io_file *f);
 void files_write(struct io *io, struct io_file *f, struct io_write *w);
 void files_read(struct io *io, struct io_file *f, struct io_read *r);
-int64_t files_read_now(struct io *io, struct io_file *f, void *data, size_t size, uint64_t offset);
-int files_write_now(struct io *io, struct io_file *f, const void *data, size_t size,
+int64_t files_read_blocking(struct io *io, struct io_file *f, void *data, size_t size, uint64_t offset);
+int files_write_blocking(struct io *io, struct io_file *f, const void *data, size_t size,
                     uint64_t offset);
 int files_rename(struct io *io, const char *from, const char *to);
 int files_remove(struct io *io, const char *name);
 int files_list(struct io *io, const char *prefix, void (*each)(void *ctx, const char *name),
                void *ctx);
-int64_t files_room(struct io *io);
+int64_t files_disk_free_bytes(struct io *io);
 
 /* ---- fault.c ---- */
 
@@ -334,10 +334,10 @@ bool fault_write_fails(struct fault *f);
 void file_pool_write(struct host *h, struct io_file *f, struct io_write *w);
 void file_pool_read(struct host *h, struct io_file *f, struct io_read *r);
 /* Whether a write is theirs under io_uring too. */
-bool file_pool_writes(const struct host *h, uint64_t now);
+bool file_pool_handles_writes(const struct host *h, uint64_t now);
 /* Whether the disk under this directory needs a flush behind each synchronous write; and the same
  * of what Linux says of a disk in this directory of sysfs (".../queue"). */
-bool file_pool_flushes(int dir_fd);
-bool file_pool_queue_flushes(const char *queue);
+bool file_pool_disk_needs_flush(int dir_fd);
+bool file_pool_queue_needs_flush(const char *queue);
 
 #endif

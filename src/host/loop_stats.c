@@ -12,11 +12,11 @@
 #include <stdio.h>
 #include <time.h>
 
-#define CPU_EVERY  (100 * 1000000ull)
-#define LATELY     (60 * 1000000000ull)
-#define WARN_FROM  (50 * 1000000ull)
-#define WARN_EVERY (1000 * 1000000ull)
-#define NOTED_FROM (IO_TURN_LONG / 2)
+#define CPU_SAMPLE_INTERVAL_NS  (100 * 1000000ull)
+#define RECENT_NS     (60 * 1000000000ull)
+#define WARN_MIN_NS  (50 * 1000000ull)
+#define WARN_INTERVAL_NS (1000 * 1000000ull)
+#define RECORD_MIN_NS (IO_STALL_NS / 2)
 
 static uint64_t clock_ns(clockid_t clock)
 {
@@ -27,106 +27,106 @@ static uint64_t clock_ns(clockid_t clock)
 
 /* ---- parts of a turn ---- */
 
-static void part_end(struct host_turns *t, uint64_t now)
+static void activity_end(struct host_loop_stats *t, uint64_t now)
 {
-    if (now - t->part_began < t->part_ns || !t->part) return;
-    t->part_ns = now - t->part_began;
-    t->longest_part = t->part;
-    t->longest_group = t->part_group;
+    if (now - t->activity_began_at < t->longest_activity_ns || !t->activity) return;
+    t->longest_activity_ns = now - t->activity_began_at;
+    t->longest_activity = t->activity;
+    t->longest_group = t->activity_group;
 }
 
-void turns_doing(struct io *io, const char *what, uint32_t group)
+void loop_stats_set_activity(struct io *io, const char *activity, uint32_t group)
 {
-    struct host_turns *t = &host_of(io)->turns;
+    struct host_loop_stats *t = &host_of(io)->loop_stats;
     uint64_t now = clock_ns(CLOCK_MONOTONIC_COARSE);
-    if (now != t->part_began) part_end(t, now);
-    t->part = what;
-    t->part_group = group;
-    t->part_began = now;
+    if (now != t->activity_began_at) activity_end(t, now);
+    t->activity = activity;
+    t->activity_group = group;
+    t->activity_began_at = now;
 }
 
 /* ---- whole ones ---- */
 
-void turns_begin(struct host *h, uint64_t now)
+void loop_stats_begin(struct host *h, uint64_t now)
 {
-    struct host_turns *t = &h->turns;
-    t->began = now;
-    t->part = t->longest_part = NULL;
-    t->part_ns = 0;
-    t->part_began = 0;
+    struct host_loop_stats *t = &h->loop_stats;
+    t->began_at = now;
+    t->activity = t->longest_activity = NULL;
+    t->longest_activity_ns = 0;
+    t->activity_began_at = 0;
 }
 
-static void cpu_look(struct host_turns *t, uint64_t now)
+static void cpu_sample(struct host_loop_stats *t, uint64_t now)
 {
     t->cpu_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
     t->cpu_at = now;
-    t->since_cpu = 0;
+    t->busy_since_cpu_ns = 0;
 }
 
-static void warn(struct host *h, const struct io_turn *turn)
+static void warn(struct host *h, const struct io_iteration *iteration)
 {
-    struct host_turns *t = &h->turns;
+    struct host_loop_stats *t = &h->loop_stats;
     char group[24] = "", more[64] = "";
-    if (turn->ended - t->warned_at < WARN_EVERY && t->warned_at) {
-        t->unsaid++;
+    if (iteration->ended_at - t->warned_at < WARN_INTERVAL_NS && t->warned_at) {
+        t->suppressed_warnings++;
         return;
     }
-    if (turn->group != UINT32_MAX) (void)snprintf(group, sizeof group, ", group %u", turn->group);
-    if (t->unsaid)
-        (void)snprintf(more, sizeof more, "; %u more since the last such line", t->unsaid);
+    if (iteration->group != UINT32_MAX) (void)snprintf(group, sizeof group, ", group %u", iteration->group);
+    if (t->suppressed_warnings)
+        (void)snprintf(more, sizeof more, "; %u more since the last such line", t->suppressed_warnings);
     host_log(h, LOG_LEVEL_WARN,
              "a turn took %" PRIu64 " ms, %" PRIu64 " ms of the processor: %s%s%s",
-             turn->ns / 1000000, turn->cpu_ns / 1000000, turn->what, group, more);
-    t->warned_at = turn->ended;
-    t->unsaid = 0;
+             iteration->ns / 1000000, iteration->cpu_ns / 1000000, iteration->activity, group, more);
+    t->warned_at = iteration->ended_at;
+    t->suppressed_warnings = 0;
 }
 
-static void turn_note(struct host *h, const struct io_turn *turn)
+static void iteration_record(struct host *h, const struct io_iteration *iteration)
 {
-    struct host_turns *t = &h->turns;
-    if (turn->ns >= IO_TURN_LONG) t->sum.count++;
-    if (turn->ns > t->sum.longest.ns) t->sum.longest = *turn;
-    if (turn->ended - t->minute_at > LATELY) {
-        t->minute_before =
-            turn->ended - t->minute_at > 2 * LATELY ? (struct io_turn){0} : t->minute;
-        t->minute = (struct io_turn){0};
-        t->minute_at = turn->ended;
+    struct host_loop_stats *t = &h->loop_stats;
+    if (iteration->ns >= IO_STALL_NS) t->total.stall_count++;
+    if (iteration->ns > t->total.longest.ns) t->total.longest = *iteration;
+    if (iteration->ended_at - t->minute_at > RECENT_NS) {
+        t->previous_minute =
+            iteration->ended_at - t->minute_at > 2 * RECENT_NS ? (struct io_iteration){0} : t->minute;
+        t->minute = (struct io_iteration){0};
+        t->minute_at = iteration->ended_at;
     }
-    if (turn->ns > t->minute.ns) t->minute = *turn;
-    if (turn->ns >= WARN_FROM) warn(h, turn);
+    if (iteration->ns > t->minute.ns) t->minute = *iteration;
+    if (iteration->ns >= WARN_MIN_NS) warn(h, iteration);
 }
 
-void turns_end(struct host *h, uint64_t now)
+void loop_stats_end(struct host *h, uint64_t now)
 {
-    struct host_turns *t = &h->turns;
-    uint64_t took = now - t->began, others = t->since_cpu, before = t->cpu_ns;
-    t->since_cpu += took;
-    if (took < NOTED_FROM) {
-        if (now - t->cpu_at > CPU_EVERY) cpu_look(t, now);
+    struct host_loop_stats *t = &h->loop_stats;
+    uint64_t took = now - t->began_at, others = t->busy_since_cpu_ns, before = t->cpu_ns;
+    t->busy_since_cpu_ns += took;
+    if (took < RECORD_MIN_NS) {
+        if (now - t->cpu_at > CPU_SAMPLE_INTERVAL_NS) cpu_sample(t, now);
         return;
     }
-    part_end(t, clock_ns(CLOCK_MONOTONIC_COARSE));
-    cpu_look(t, now);
+    activity_end(t, clock_ns(CLOCK_MONOTONIC_COARSE));
+    cpu_sample(t, now);
     uint64_t used = t->cpu_ns - before;
     used = used > others ? used - others : 0;
-    turn_note(h, &(struct io_turn){.ns = took,
+    iteration_record(h, &(struct io_iteration){.ns = took,
                                    .cpu_ns = used < took ? used : took,
-                                   .ended = now,
-                                   .what = t->longest_part ? t->longest_part : "the host",
-                                   .group = t->longest_part ? t->longest_group : UINT32_MAX});
+                                   .ended_at = now,
+                                   .activity = t->longest_activity ? t->longest_activity : "the host",
+                                   .group = t->longest_activity ? t->longest_group : UINT32_MAX});
 }
 
-void turns_get(struct io *io, struct io_turns *out)
+void loop_stats_get(struct io *io, struct io_loop_stats *out)
 {
-    struct host_turns *t = &host_of(io)->turns;
+    struct host_loop_stats *t = &host_of(io)->loop_stats;
     uint64_t now = host_now();
     if (!out) {
-        t->sum = (struct io_turns){0};
-        t->minute = t->minute_before = (struct io_turn){0};
+        t->total = (struct io_loop_stats){0};
+        t->minute = t->previous_minute = (struct io_iteration){0};
         return;
     }
-    *out = t->sum;
-    if (now - t->minute_at <= 2 * LATELY) out->lately = t->minute;
-    if (now - t->minute_at <= LATELY && t->minute_before.ns > out->lately.ns)
-        out->lately = t->minute_before;
+    *out = t->total;
+    if (now - t->minute_at <= 2 * RECENT_NS) out->longest_recent = t->minute;
+    if (now - t->minute_at <= RECENT_NS && t->previous_minute.ns > out->longest_recent.ns)
+        out->longest_recent = t->previous_minute;
 }

@@ -14,20 +14,20 @@ struct pool {
     pthread_mutex_t mutex;
     pthread_cond_t arrived;
     struct list waiting, done; /* under the mutex, as is `ending` */
-    bool ending;
+    bool stopping;
     unsigned threads, started;
     size_t pending; /* jobs that wait or run; under the mutex */
-    bool idle;
+    bool low_priority;
     void (*wake)(void *ctx);
     void *ctx;
     pthread_t thread[POOL_THREADS_MAX];
 };
 
-struct pool *pool_new(unsigned threads, bool idle, void (*wake)(void *ctx), void *ctx)
+struct pool *pool_new(unsigned threads, bool low_priority, void (*wake)(void *ctx), void *ctx)
 {
     struct pool *p = mem_zalloc(sizeof *p);
     p->threads = threads < 1 ? 1 : threads > POOL_THREADS_MAX ? POOL_THREADS_MAX : threads;
-    p->idle = idle;
+    p->low_priority = low_priority;
     p->wake = wake;
     p->ctx = ctx;
     pthread_mutex_init(&p->mutex, NULL);
@@ -42,11 +42,11 @@ static void *pool_thread(void *arg)
     struct pool *p = arg;
     void *signal_stack = crash_thread_begin();
     /* Of this thread alone: Linux has it so. Without it things go on all the same. */
-    if (p->idle) (void)sched_setscheduler(gettid(), SCHED_IDLE, &(struct sched_param){0});
+    if (p->low_priority) (void)sched_setscheduler(gettid(), SCHED_IDLE, &(struct sched_param){0});
     pthread_mutex_lock(&p->mutex);
     for (;;) {
-        while (!p->ending && list_empty(&p->waiting)) pthread_cond_wait(&p->arrived, &p->mutex);
-        if (p->ending) break;
+        while (!p->stopping && list_empty(&p->waiting)) pthread_cond_wait(&p->arrived, &p->mutex);
+        if (p->stopping) break;
 
         struct pool_job *job = LIST_OF(list_pop(&p->waiting), struct pool_job, link);
         pthread_mutex_unlock(&p->mutex);
@@ -110,7 +110,7 @@ void pool_free(struct pool *p)
 {
     if (!p) return;
     pthread_mutex_lock(&p->mutex);
-    p->ending = true;
+    p->stopping = true;
     pthread_cond_broadcast(&p->arrived);
     pthread_mutex_unlock(&p->mutex);
     for (unsigned i = 0; i < p->started; i++) pthread_join(p->thread[i], NULL);

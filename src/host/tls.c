@@ -12,17 +12,17 @@
 struct tls_context {
     SSL_CTX *ctx;
     int verify; /* of clients */
-    bool names;
+    bool certs_name_users;
 };
 
 /* The queue is the thread's: what stays in it would fail the next connection. */
 static const char *take_error(void)
 {
     unsigned long e = ERR_get_error();
-    const char *why =
+    const char *reason =
         ERR_SYSTEM_ERROR(e) ? strerror(ERR_GET_REASON(e)) : ERR_reason_error_string(e);
     ERR_clear_error();
-    return why ? why : "no reason is given";
+    return reason ? reason : "no reason is given";
 }
 
 /* ---- certificates ---- */
@@ -36,7 +36,7 @@ static bool load_crl(SSL_CTX *ctx, const char *path)
 }
 
 /* Returns the file that is of no use, or NULL. */
-static const char *load(SSL_CTX *ctx, const struct host_tls *o)
+static const char *load_files(SSL_CTX *ctx, const struct host_tls *o)
 {
     /* Never none: nobody is there to be asked. */
     SSL_CTX_set_default_passwd_cb_userdata(ctx, (void *)(o->key_password ? o->key_password : ""));
@@ -49,24 +49,24 @@ static const char *load(SSL_CTX *ctx, const struct host_tls *o)
 }
 
 /* In so many words: one that says nothing of its use may be a client's. */
-static bool is_of_a_server(X509 *c)
+static bool is_server_cert(X509 *c)
 {
     return X509_get_extension_flags(c) & EXFLAG_XKUSAGE &&
            X509_get_extended_key_usage(c) & XKU_SSL_SERVER;
 }
 
-static const char *fault_of(X509 *own, const struct host_tls *o)
+static const char *cert_problem(X509 *own, const struct host_tls *o)
 {
     if (X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
         return "it has expired, or this machine's clock is ahead";
     if (X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
         return "it is not valid yet, or this machine's clock is behind";
-    return o->cluster && !is_of_a_server(own) ? "between nodes it needs extendedKeyUsage=serverAuth"
+    return o->cluster && !is_server_cert(own) ? "between nodes it needs extendedKeyUsage=serverAuth"
                                               : NULL;
 }
 
 /* Returns the option that is of no use, or NULL. */
-static const char *choose(SSL_CTX *ctx, const struct host_tls *o)
+static const char *set_protocol_options(SSL_CTX *ctx, const struct host_tls *o)
 {
     bool two = !o->protocols || strcasestr(o->protocols, "TLSv1.2"),
          three = !o->protocols || strcasestr(o->protocols, "TLSv1.3");
@@ -86,17 +86,17 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
                                  [HOST_CERTS_YES] =
                                      SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT};
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-    const char *file = ctx ? choose(ctx, o) : "OpenSSL";
-    if (!file) file = load(ctx, o);
-    const char *why = file ? take_error() : fault_of(SSL_CTX_get0_certificate(ctx), o);
-    if (why) {
-        snprintf(error, error_size, "TLS: cannot use %s: %s", file ? file : o->cert_file, why);
+    const char *file = ctx ? set_protocol_options(ctx, o) : "OpenSSL";
+    if (!file) file = load_files(ctx, o);
+    const char *reason = file ? take_error() : cert_problem(SSL_CTX_get0_certificate(ctx), o);
+    if (reason) {
+        snprintf(error, error_size, "TLS: cannot use %s: %s", file ? file : o->cert_file, reason);
         SSL_CTX_free(ctx);
         return NULL;
     }
     /* Clients of Redis resume no sessions. */
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
-                                 (o->clients_choose ? 0 : SSL_OP_CIPHER_SERVER_PREFERENCE));
+                                 (o->prefer_client_ciphers ? 0 : SSL_OP_CIPHER_SERVER_PREFERENCE));
     SSL_CTX_set_default_passwd_cb_userdata(ctx, "");
     SSL_CTX_set_num_tickets(ctx, 0);
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
@@ -112,7 +112,7 @@ void tls_context_free(struct tls_context *x)
     mem_free(x);
 }
 
-int64_t tls_context_ends_s(const struct tls_context *x)
+int64_t tls_context_expiry_s(const struct tls_context *x)
 {
     struct tm end = {0};
     (void)ASN1_TIME_to_tm(X509_get0_notAfter(SSL_CTX_get0_certificate(x->ctx)), &end);
@@ -137,15 +137,15 @@ static int bio_write(BIO *b, const char *from, size_t size, size_t *done)
     return 1;
 }
 
-static long bio_control(BIO *b, int what, long number, void *pointer)
+static long bio_control(BIO *b, int command, long number, void *pointer)
 {
     (void)b, (void)number, (void)pointer;
-    return what == BIO_CTRL_FLUSH;
+    return command == BIO_CTRL_FLUSH;
 }
 
 static BIO_METHOD *method; /* constant, once it is made */
 
-static void method_make(void)
+static void method_create(void)
 {
     method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "buffers");
     ASSERT(method);
@@ -159,19 +159,19 @@ static void method_make(void)
 void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, method_make);
+    pthread_once(&once, method_create);
     BIO *b = BIO_new(method);
-    *t = (struct tls){SSL_new(x->ctx), .role = (uint8_t)role, .names = x->names};
+    *t = (struct tls){SSL_new(x->ctx), .role = (uint8_t)role, .certs_name_users = x->certs_name_users};
     ASSERT(b && t->ssl);
     BIO_set_data(b, t);
     BIO_set_init(b, 1);
     BIO_set_retry_read(b); /* there is no other reason for it to fail */
     SSL_set_bio(t->ssl, b, b);
     SSL_set_verify(
-        t->ssl, role == TLS_SERVES ? x->verify : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+        t->ssl, role == TLS_ACCEPT_CLIENT ? x->verify : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
         NULL);
-    if (role == TLS_ADMITS) SSL_set_purpose(t->ssl, X509_PURPOSE_SSL_SERVER);
-    role == TLS_DIALS ? SSL_set_connect_state(t->ssl) : SSL_set_accept_state(t->ssl);
+    if (role == TLS_ACCEPT_NODE) SSL_set_purpose(t->ssl, X509_PURPOSE_SSL_SERVER);
+    role == TLS_CONNECT_NODE ? SSL_set_connect_state(t->ssl) : SSL_set_accept_state(t->ssl);
 }
 
 void tls_deinit(struct tls *t)
@@ -180,35 +180,35 @@ void tls_deinit(struct tls *t)
     buf_deinit(&t->out);
 }
 
-static enum tls_result failure(struct tls *t, int result)
+static enum tls_result classify_failure(struct tls *t, int result)
 {
     int error = SSL_get_error(t->ssl, result);
     long verdict = SSL_get_verify_result(t->ssl);
-    if (error == SSL_ERROR_WANT_READ) return TLS_WANTS;
-    t->why = take_error();
-    if (verdict != X509_V_OK) t->why = X509_verify_cert_error_string(verdict);
-    return error == SSL_ERROR_ZERO_RETURN ? TLS_ENDED : TLS_FAILED;
+    if (error == SSL_ERROR_WANT_READ) return TLS_WANT_INPUT;
+    t->error = take_error();
+    if (verdict != X509_V_OK) t->error = X509_verify_cert_error_string(verdict);
+    return error == SSL_ERROR_ZERO_RETURN ? TLS_CLOSED : TLS_FAILED;
 }
 
 /* One common name, whole and without a zero byte; else none. */
-static void take_name(struct tls *t, const X509_NAME *subject)
+static void read_common_name(struct tls *t, const X509_NAME *subject)
 {
     int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
     if (at < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, at) >= 0) return;
-    (void)X509_NAME_get_text_by_NID(subject, NID_commonName, t->name, sizeof t->name);
-    if ((int)strlen(t->name) != X509_NAME_get_text_by_NID(subject, NID_commonName, NULL, 0))
-        t->name[0] = 0;
+    (void)X509_NAME_get_text_by_NID(subject, NID_commonName, t->cert_user, sizeof t->cert_user);
+    if ((int)strlen(t->cert_user) != X509_NAME_get_text_by_NID(subject, NID_commonName, NULL, 0))
+        t->cert_user[0] = 0;
 }
 
 enum tls_result tls_handshake(struct tls *t)
 {
     int result = SSL_do_handshake(t->ssl);
-    if (result != 1) return failure(t, result);
+    if (result != 1) return classify_failure(t, result);
     X509 *other = SSL_get0_peer_certificate(t->ssl);
-    if (t->role != TLS_SERVES && !(other && is_of_a_server(other)))
-        return t->why = "its certificate is no node's: it lacks extendedKeyUsage=serverAuth",
+    if (t->role != TLS_ACCEPT_CLIENT && !(other && is_server_cert(other)))
+        return t->error = "its certificate is no node's: it lacks extendedKeyUsage=serverAuth",
                TLS_FAILED;
-    if (other && t->names) take_name(t, X509_get_subject_name(other));
+    if (other && t->certs_name_users) read_common_name(t, X509_get_subject_name(other));
     return TLS_DONE;
 }
 
@@ -231,19 +231,19 @@ enum tls_result tls_read(struct tls *t, struct buf *plain)
 {
     while (t->in.size) {
         int size = SSL_read(t->ssl, buf_reserve(plain, RECORD_MAX), RECORD_MAX);
-        if (size <= 0) return failure(t, size);
+        if (size <= 0) return classify_failure(t, size);
         plain->size += (size_t)size;
     }
-    return TLS_WANTS;
+    return TLS_WANT_INPUT;
 }
 
 bool tls_write(struct tls *t, struct bytes plain)
 {
     int size = SSL_write(t->ssl, plain.data, (int)plain.size);
-    return size > 0 || (failure(t, size), false);
+    return size > 0 || (classify_failure(t, size), false);
 }
 
-void tls_end(struct tls *t)
+void tls_shutdown(struct tls *t)
 {
     if (!(SSL_get_shutdown(t->ssl) & SSL_SENT_SHUTDOWN) && SSL_shutdown(t->ssl) < 0)
         ERR_clear_error();

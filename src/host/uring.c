@@ -45,11 +45,11 @@ struct poller {
     struct io_uring ring;
     struct io_uring_buf_ring *buffers;
     uint8_t *memory;
-    unsigned lent; /* of the buffers, so many go round */
+    unsigned buffers_provided; /* of the buffers, so many go round */
     bool starved;  /* they were too few in this wait */
     bool multishot, enabled, wake_armed;
-    bool stirred; /* this wait brought something the loop has to look at */
-    size_t under_way;
+    bool has_events; /* this wait brought something the loop has to look at */
+    size_t ops_in_flight;
     struct list writes,
         reads; /* io_write and io_read to be started, linked through their backend words */
 };
@@ -116,9 +116,9 @@ static void uring_give_buffer(struct poller *p, unsigned id)
 
 /* The kernel takes them in turn, so the fewer go round, the likelier one is in the processor's
  * cache; the others are not even in memory. */
-static void uring_lend(struct poller *p, unsigned count)
+static void uring_provide_buffers(struct poller *p, unsigned count)
 {
-    while (p->lent < count && p->lent < URING_BUFFERS) uring_give_buffer(p, p->lent++);
+    while (p->buffers_provided < count && p->buffers_provided < URING_BUFFERS) uring_give_buffer(p, p->buffers_provided++);
     p->starved = false;
 }
 
@@ -136,7 +136,7 @@ static int uring_setup_buffers(struct poller *p)
     int error = io_uring_register_buf_ring(&p->ring, &reg, 0);
     if (error) return error;
     io_uring_buf_ring_init(p->buffers);
-    uring_lend(p, URING_BUFFERS_FIRST);
+    uring_provide_buffers(p, URING_BUFFERS_FIRST);
     return 0;
 }
 
@@ -150,21 +150,21 @@ static void uring_free(struct host *h)
     h->poller = NULL;
 }
 
-static int uring_start(struct host *h, char *why, size_t why_size)
+static int uring_start(struct host *h, char *reason, size_t why_size)
 {
     struct poller *p = mem_zalloc(sizeof *p);
     list_init(&p->writes);
     list_init(&p->reads);
     int error = uring_setup(p);
     if (error) {
-        (void)snprintf(why, why_size, "io_uring_setup");
+        (void)snprintf(reason, why_size, "io_uring_setup");
         mem_free(p);
         return error;
     }
     h->poller = p;
     error = uring_setup_buffers(p);
     if (error) {
-        (void)snprintf(why, why_size, "no ring of shared buffers");
+        (void)snprintf(reason, why_size, "no ring of shared buffers");
         uring_free(h);
     }
     return error;
@@ -182,7 +182,7 @@ static struct io_uring_sqe *uring_sqe(struct poller *p, enum uring_tag tag, void
             (void)io_uring_get_events(&p->ring); /* lets the kernel make room */
     }
     ASSERT(((uintptr_t)ptr & 7) == 0);
-    p->under_way++;
+    p->ops_in_flight++;
     sqe->user_data = (uintptr_t)ptr | tag; /* the prep functions leave it alone */
     return sqe;
 }
@@ -229,7 +229,7 @@ static void uring_file_write(struct host *h, struct io_file *f, struct io_write 
 {
     struct uring_op *op = uring_write_op(w);
     uint64_t now = host_now();
-    if (file_pool_writes(h, now)) {
+    if (file_pool_handles_writes(h, now)) {
         file_pool_write(h, f, w);
         return;
     }
@@ -276,7 +276,7 @@ static void uring_connect(struct host *h, struct conn *c)
 {
     socklen_t size =
         c->address.any.sa_family == AF_INET6 ? sizeof c->address.v6 : sizeof c->address.v4;
-    c->ops++;
+    c->ops_in_flight++;
     io_uring_prep_connect(uring_sqe(h->poller, TAG_CONNECT, c), c->fd, &c->address.any, size);
 }
 
@@ -290,7 +290,7 @@ static void uring_arm_recv(struct poller *p, struct conn *c)
     sqe->flags |= IOSQE_BUFFER_SELECT;
     sqe->buf_group = URING_GROUP;
     c->recv_armed = true;
-    c->ops++;
+    c->ops_in_flight++;
 }
 
 static void uring_read(struct host *h, struct conn *c)
@@ -305,7 +305,7 @@ static void uring_send(struct host *h, struct conn *c)
 {
     size_t left = c->sending.size - c->sent;
     c->send_busy = true;
-    c->ops++;
+    c->ops_in_flight++;
     io_uring_prep_send(uring_sqe(h->poller, TAG_SEND, c), c->fd, c->sending.data + c->sent,
                        left < URING_SEND_MAX ? left : URING_SEND_MAX, MSG_NOSIGNAL);
 }
@@ -325,7 +325,7 @@ static void uring_on_recv(struct host *h, struct conn *c, const struct io_uring_
     int n = cqe->res;
     if (!(cqe->flags & IORING_CQE_F_MORE)) {
         c->recv_armed = c->recv_stopping = false;
-        c->ops--;
+        c->ops_in_flight--;
     }
     p->starved |= n == -ENOBUFS;
     if (n == 0)
@@ -350,7 +350,7 @@ static void uring_on_recv(struct host *h, struct conn *c, const struct io_uring_
 
 static void uring_on_send(struct conn *c, int result)
 {
-    c->ops--;
+    c->ops_in_flight--;
     c->send_busy = false;
     if (result == -EINTR || result == -EAGAIN) result = 0;
     if (result < 0)
@@ -391,8 +391,8 @@ static void uring_complete(struct host *h, const struct io_uring_cqe *cqe)
     struct poller *p = h->poller;
     enum uring_tag tag = cqe->user_data & 7;
     void *ptr = (void *)(uintptr_t)(cqe->user_data & ~(uint64_t)7);
-    if (!(cqe->flags & IORING_CQE_F_MORE)) p->under_way--;
-    if (tag != TAG_NONE && tag != TAG_SEND) p->stirred = true;
+    if (!(cqe->flags & IORING_CQE_F_MORE)) p->ops_in_flight--;
+    if (tag != TAG_NONE && tag != TAG_SEND) p->has_events = true;
 
     switch (tag) {
     case TAG_NONE: break;
@@ -402,7 +402,7 @@ static void uring_complete(struct host *h, const struct io_uring_cqe *cqe)
         break;
     case TAG_ACCEPT: uring_on_accept(ptr, cqe); break;
     case TAG_CONNECT:
-        ((struct conn *)ptr)->ops--;
+        ((struct conn *)ptr)->ops_in_flight--;
         conn_connected(ptr, cqe->res);
         break;
     case TAG_RECV: uring_on_recv(h, ptr, cqe); break;
@@ -423,7 +423,7 @@ static void uring_reap(struct host *h)
         count++;
     }
     io_uring_cq_advance(&p->ring, count);
-    if (p->starved) uring_lend(p, 2 * p->lent);
+    if (p->starved) uring_provide_buffers(p, 2 * p->buffers_provided);
 }
 
 /* ---- waiting ---- */
@@ -451,13 +451,13 @@ static void uring_sleep(struct poller *p, uint64_t deadline)
 static void uring_wait(struct host *h, uint64_t deadline)
 {
     struct poller *p = h->poller;
-    p->stirred = false;
+    p->has_events = false;
     for (;;) {
         if (!p->wake_armed) uring_arm_wake(h);
         uring_sleep(p, deadline);
-        turns_begin(h, host_now());
+        loop_stats_begin(h, host_now());
         uring_reap(h);
-        if (p->stirred || host_pressing(h) || atomic_load(&h->stopping)) return;
+        if (p->has_events || host_has_ready_work(h) || atomic_load(&h->stopping)) return;
         if (deadline != UINT64_MAX && host_now() >= deadline) return;
     }
 }
@@ -488,7 +488,7 @@ static void uring_stop(struct host *h)
     if (p->enabled) {
         struct io_uring_sqe *sqe = uring_sqe(p, TAG_NONE, NULL);
         io_uring_prep_cancel64(sqe, 0, IORING_ASYNC_CANCEL_ANY);
-        while (p->under_way) {
+        while (p->ops_in_flight) {
             struct io_uring_cqe *cqe;
             unsigned head, count = 0;
             int n = io_uring_submit_and_wait(&p->ring, 1);
@@ -500,10 +500,10 @@ static void uring_stop(struct host *h)
                 count++;
                 if (tag == TAG_ACCEPT && cqe->res >= 0) close(cqe->res);
                 if (cqe->flags & IORING_CQE_F_MORE) continue;
-                p->under_way--;
+                p->ops_in_flight--;
                 if (tag == TAG_ACCEPT) ((struct io_listener *)ptr)->armed = false;
                 if (tag == TAG_CONNECT || tag == TAG_RECV || tag == TAG_SEND)
-                    ((struct conn *)ptr)->ops--;
+                    ((struct conn *)ptr)->ops_in_flight--;
             }
             io_uring_cq_advance(&p->ring, count);
         }

@@ -4,7 +4,7 @@
 
 #include <math.h>
 
-enum { BITS = 14, REGISTERS = 1 << BITS, RANK_MAX = 64 - BITS + 1, SLOTS = AGGREGATE_EXACT * 2 };
+enum { BITS = 14, REGISTERS = 1 << BITS, RANK_MAX = 64 - BITS + 1, SLOTS = AGGREGATE_EXACT_MAX * 2 };
 
 struct distinct {
     uint64_t values;
@@ -28,7 +28,7 @@ static void rank_add(struct distinct *d, uint64_t hash)
     if (rank > *at) *at = rank;
 }
 
-static void go_past_exact(struct distinct *d)
+static void switch_to_hll(struct distinct *d)
 {
     if (d->rank) return;
     d->rank = mem_zalloc(REGISTERS);
@@ -48,8 +48,8 @@ static void add(struct distinct *d, uint64_t hash)
         while (d->set[i] && d->set[i] != hash) i = (i + 1) % SLOTS;
         if (d->set[i]) return;
         d->set[i] = hash;
-        if (++d->count <= AGGREGATE_EXACT) return;
-        go_past_exact(d);
+        if (++d->count <= AGGREGATE_EXACT_MAX) return;
+        switch_to_hll(d);
         return;
     }
     rank_add(d, hash);
@@ -88,7 +88,7 @@ static void merge_ranks(struct distinct *d, struct reader *r)
 {
     struct bytes rank = reader_take(r, REGISTERS);
     if (r->bad) return;
-    go_past_exact(d);
+    switch_to_hll(d);
     for (uint32_t i = 0; i < REGISTERS; i++) {
         if (rank.data[i] > RANK_MAX) r->bad = true;
         if (rank.data[i] > d->rank[i]) d->rank[i] = rank.data[i];
@@ -104,7 +104,7 @@ static void merge(struct aggregate *a, struct reader *r)
         return;
     }
     uint64_t count = reader_varint(r);
-    if (count > AGGREGATE_EXACT || count * 8 > reader_left(r)) r->bad = true;
+    if (count > AGGREGATE_EXACT_MAX || count * 8 > reader_remaining(r)) r->bad = true;
     for (uint64_t i = 0; !r->bad && i < count; i++) add(d, reader_u64(r));
 }
 

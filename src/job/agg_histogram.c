@@ -5,7 +5,7 @@
 
 #include <math.h>
 
-enum { BUCKETS = 1024, DOUBLED_MAX = 64 };
+enum { BUCKETS = 1024, DOUBLINGS_MAX = 64 };
 
 struct bucket {
     int64_t index;
@@ -13,22 +13,22 @@ struct bucket {
 };
 
 struct histogram {
-    uint32_t doubled, count;
+    uint32_t doublings, count;
     uint64_t values;
     struct bucket bucket[BUCKETS + 1]; /* by index; one more before it doubles */
 };
 
 /* The bucket of an index after `by` doublings: rounded down, below zero too. */
-static int64_t halved(int64_t index, uint64_t by)
+static int64_t scaled_index(int64_t index, uint64_t by)
 {
     return index >> (by > 63 ? 63 : by);
 }
 
 /* Of equal neighbours one. */
-static void twice_as_wide(struct histogram *h)
+static void double_width(struct histogram *h)
 {
     uint32_t n = 0;
-    h->doubled++;
+    h->doublings++;
     for (uint32_t i = 0; i < h->count; i++) {
         struct bucket b = h->bucket[i];
         b.index >>= 1;
@@ -58,17 +58,17 @@ static void add(struct histogram *h, int64_t index, uint64_t count)
     memmove(&h->bucket[lo + 1], &h->bucket[lo], (h->count - lo) * sizeof *h->bucket);
     h->bucket[lo] = (struct bucket){index, count};
     h->count++;
-    while (h->count > BUCKETS) twice_as_wide(h);
+    while (h->count > BUCKETS) double_width(h);
 }
 
 static void number(struct aggregate *a, const struct record *r, const struct record_item *item,
                    const struct number *v)
 {
     struct histogram *h = a->state;
-    double at = floor(v->d / a->query.step), most = 4e18;
+    double at = floor(v->d / a->query.step), limit = 4e18;
     (void)r, (void)item;
-    at = at > most ? most : at < -most ? -most : at;
-    add(h, halved((int64_t)at, h->doubled), 1);
+    at = at > limit ? limit : at < -limit ? -limit : at;
+    add(h, scaled_index((int64_t)at, h->doublings), 1);
 }
 
 /* doubled, count, then (index:8, count) of each. */
@@ -77,7 +77,7 @@ static void encode(const struct aggregate *a, uint32_t partition, uint32_t parti
 {
     const struct histogram *h = a->state;
     (void)partition, (void)partitions;
-    buf_varint(out, h->doubled);
+    buf_varint(out, h->doublings);
     buf_varint(out, h->count);
     for (uint32_t i = 0; i < h->count; i++) {
         buf_u64(out, (uint64_t)h->bucket[i].index);
@@ -88,14 +88,14 @@ static void encode(const struct aggregate *a, uint32_t partition, uint32_t parti
 static void merge(struct aggregate *a, struct reader *r)
 {
     struct histogram *h = a->state;
-    uint64_t doubled = reader_varint(r), count = reader_varint(r);
-    if (doubled >= DOUBLED_MAX || count > BUCKETS) r->bad = true;
+    uint64_t doublings = reader_varint(r), count = reader_varint(r);
+    if (doublings >= DOUBLINGS_MAX || count > BUCKETS) r->bad = true;
     if (r->bad) return;
-    while (h->doubled < doubled) twice_as_wide(h);
+    while (h->doublings < doublings) double_width(h);
     for (uint64_t i = 0; !r->bad && i < count; i++) {
         int64_t index = (int64_t)reader_u64(r);
         uint64_t n = reader_varint(r);
-        if (!r->bad) add(h, halved(index, h->doubled - doubled), n);
+        if (!r->bad) add(h, scaled_index(index, h->doublings - doublings), n);
     }
 }
 
@@ -103,7 +103,7 @@ static void finish(struct aggregate *a)
 {
     const struct histogram *h = a->state;
     char from[40], count[40];
-    double width = ldexp(a->query.step, (int)h->doubled);
+    double width = ldexp(a->query.step, (int)h->doublings);
     for (uint32_t i = 0; i < h->count; i++)
         agg_row(a, agg_double((double)h->bucket[i].index * width, from),
                 agg_int128((__int128)h->bucket[i].count, count));

@@ -12,12 +12,12 @@ enum { K = 1000, LEVELS = 48, CAPACITY_MIN = 8, CAPACITY_MAX = 2 * K };
 
 struct level {
     double *v;
-    uint32_t count, room;
+    uint32_t count, capacity;
 };
 
 struct kll {
-    struct prng coin;
-    bool tossed; /* `coin` is seeded */
+    struct prng prng;
+    bool seeded; /* `coin` is seeded */
     uint64_t count;
     double min, max;
     uint32_t levels;
@@ -39,9 +39,9 @@ static uint32_t capacity(const struct kll *s, uint32_t h)
 
 static void push(struct level *l, double v)
 {
-    if (l->count == l->room) {
-        l->room = l->room ? l->room * 2 : 64;
-        l->v = mem_realloc(l->v, l->room * sizeof *l->v);
+    if (l->count == l->capacity) {
+        l->capacity = l->capacity ? l->capacity * 2 : 64;
+        l->v = mem_realloc(l->v, l->capacity * sizeof *l->v);
     }
     l->v[l->count++] = v;
 }
@@ -58,7 +58,7 @@ static void compact(struct kll *s, uint32_t h)
     struct level *l = &s->level[h];
     ASSERT(h + 1 < LEVELS);
     qsort(l->v, l->count, sizeof *l->v, compare);
-    uint32_t stays = l->count & 1, from = stays + (uint32_t)(prng_u64(&s->coin) & 1);
+    uint32_t stays = l->count & 1, from = stays + (uint32_t)(prng_u64(&s->prng) & 1);
     for (uint32_t i = from; i < l->count; i += 2) push(&s->level[h + 1], l->v[i]);
     l->count = stays;
 }
@@ -74,10 +74,10 @@ static void compress(struct kll *s)
 
 static void seed(struct kll *s)
 {
-    if (s->tossed) return;
-    s->tossed = true;
+    if (s->seeded) return;
+    s->seeded = true;
     s->levels = 1;
-    prng_init(&s->coin, 1);
+    prng_init(&s->prng, 1);
 }
 
 static void number(struct aggregate *a, const struct record *r, const struct record_item *item,
@@ -112,7 +112,7 @@ static void encode(const struct aggregate *a, uint32_t partition, uint32_t parti
 static void merge_level(struct kll *s, uint32_t h, struct reader *r)
 {
     uint64_t count = reader_varint(r);
-    if (count > CAPACITY_MAX || count * 8 > reader_left(r)) r->bad = true;
+    if (count > CAPACITY_MAX || count * 8 > reader_remaining(r)) r->bad = true;
     for (uint64_t i = 0; !r->bad && i < count; i++) {
         double v = agg_get_double(r);
         if (isnan(v)) r->bad = true;
@@ -137,35 +137,35 @@ static void merge(struct aggregate *a, struct reader *r)
     if (!r->bad) compress(s);
 }
 
-struct weighed {
+struct weighted {
     double v;
     uint64_t weight;
 };
 
-static int compare_weighed(const void *a, const void *b)
+static int compare_weighted(const void *a, const void *b)
 {
-    return compare(&((const struct weighed *)a)->v, &((const struct weighed *)b)->v);
+    return compare(&((const struct weighted *)a)->v, &((const struct weighted *)b)->v);
 }
 
 /* All values with what they stand for, sorted. */
-static struct weighed *flatten(const struct kll *s, size_t *count, uint64_t *total)
+static struct weighted *flatten(const struct kll *s, size_t *count, uint64_t *total)
 {
     size_t n = 0;
     for (uint32_t h = 0; h < s->levels; h++) n += s->level[h].count;
-    struct weighed *all = mem_alloc((n + 1) * sizeof *all);
+    struct weighted *all = mem_alloc((n + 1) * sizeof *all);
     n = 0;
     *total = 0;
     for (uint32_t h = 0; h < s->levels; h++)
         for (uint32_t i = 0; i < s->level[h].count; i++) {
-            all[n++] = (struct weighed){s->level[h].v[i], 1ull << h};
+            all[n++] = (struct weighted){s->level[h].v[i], 1ull << h};
             *total += 1ull << h;
         }
-    qsort(all, n, sizeof *all, compare_weighed);
+    qsort(all, n, sizeof *all, compare_weighted);
     *count = n;
     return all;
 }
 
-static double quantile(const struct kll *s, const struct weighed *all, size_t n, uint64_t total,
+static double quantile(const struct kll *s, const struct weighted *all, size_t n, uint64_t total,
                        double q)
 {
     uint64_t seen = 0;
@@ -184,7 +184,7 @@ static void finish(struct aggregate *a)
     size_t n;
     uint64_t total;
     if (s->count) {
-        struct weighed *all = flatten(s, &n, &total);
+        struct weighted *all = flatten(s, &n, &total);
         for (size_t i = 0; i < sizeof at / sizeof *at; i++)
             agg_row(a, agg_double(at[i], name),
                     agg_double(quantile(s, all, n, total, at[i]), text));

@@ -3,48 +3,48 @@
 
 #include <stdlib.h>
 
-struct kept { /* owns its bytes: key, then name, then shown */
+struct stored_row { /* owns its bytes: key, then name, then shown */
     double v;
     uint8_t *bytes;
-    uint32_t key, name, shown;
+    uint32_t key, name, excerpt;
 };
 
 struct rows {
-    struct kept *row;
-    uint32_t count, room;
-    size_t held; /* bytes of all rows */
+    struct stored_row *row;
+    uint32_t count, capacity;
+    size_t total_bytes; /* bytes of all rows */
 };
 
-static struct bytes key_of(const struct kept *k)
+static struct bytes key_of(const struct stored_row *k)
 {
     return bytes_of(k->bytes, k->key);
 }
-static struct bytes name_of(const struct kept *k)
+static struct bytes name_of(const struct stored_row *k)
 {
     return bytes_of(k->bytes + k->key, k->name);
 }
-static struct bytes shown_of(const struct kept *k)
+static struct bytes excerpt_of(const struct stored_row *k)
 {
-    return bytes_of(k->bytes + k->key + k->name, k->shown);
+    return bytes_of(k->bytes + k->key + k->name, k->excerpt);
 }
 
-static struct kept keep(double v, struct bytes key, struct bytes name, struct bytes shown)
+static struct stored_row stored_row_new(double v, struct bytes key, struct bytes name, struct bytes excerpt)
 {
-    struct kept k = {.v = v, .key = (uint32_t)key.size, .name = (uint32_t)name.size};
-    if (shown.size > AGGREGATE_SHOWN_MAX) shown.size = AGGREGATE_SHOWN_MAX;
-    k.shown = (uint32_t)shown.size;
+    struct stored_row k = {.v = v, .key = (uint32_t)key.size, .name = (uint32_t)name.size};
+    if (excerpt.size > AGGREGATE_EXCERPT_MAX) excerpt.size = AGGREGATE_EXCERPT_MAX;
+    k.excerpt = (uint32_t)excerpt.size;
     struct buf b = {0};
-    (void)buf_reserve(&b, key.size + name.size + shown.size + 1);
+    (void)buf_reserve(&b, key.size + name.size + excerpt.size + 1);
     buf_append_bytes(&b, key);
     buf_append_bytes(&b, name);
-    buf_append_bytes(&b, shown);
+    buf_append_bytes(&b, excerpt);
     k.bytes = b.data;
     return k;
 }
 
-static size_t held(const struct kept *k)
+static size_t row_bytes(const struct stored_row *k)
 {
-    return (size_t)k->key + k->name + k->shown + 64;
+    return (size_t)k->key + k->name + k->excerpt + 64;
 }
 
 static void deinit(struct aggregate *a)
@@ -54,13 +54,13 @@ static void deinit(struct aggregate *a)
     mem_free(t->row);
 }
 
-static struct kept *append(struct rows *t, struct kept k)
+static struct stored_row *append(struct rows *t, struct stored_row k)
 {
-    if (t->count == t->room) {
-        t->room = t->room ? t->room * 2 : 32;
-        t->row = mem_realloc(t->row, t->room * sizeof *t->row);
+    if (t->count == t->capacity) {
+        t->capacity = t->capacity ? t->capacity * 2 : 32;
+        t->row = mem_realloc(t->row, t->capacity * sizeof *t->row);
     }
-    t->held += held(&k);
+    t->total_bytes += row_bytes(&k);
     t->row[t->count] = k;
     return &t->row[t->count++];
 }
@@ -68,28 +68,28 @@ static struct kept *append(struct rows *t, struct kept k)
 static size_t memory(const struct aggregate *a)
 {
     const struct rows *t = a->state;
-    return t->held + t->room * sizeof *t->row;
+    return t->total_bytes + t->capacity * sizeof *t->row;
 }
 
-static int by_name(const struct kept *a, const struct kept *b)
+static int by_name(const struct stored_row *a, const struct stored_row *b)
 {
     int order = bytes_compare(key_of(a), key_of(b));
     if (!order) order = bytes_compare(name_of(a), name_of(b));
-    return order ? order : bytes_compare(shown_of(a), shown_of(b));
+    return order ? order : bytes_compare(excerpt_of(a), excerpt_of(b));
 }
 
 /* ---- TOP: a heap whose root is the one to go first ---- */
 
 /* < 0: a stands before b in the result. */
-static int rank(const struct kept *a, const struct kept *b)
+static int rank(const struct stored_row *a, const struct stored_row *b)
 {
     if (a->v != b->v) return a->v > b->v ? -1 : 1;
     return by_name(a, b);
 }
 
-static void swap(struct kept *a, struct kept *b)
+static void swap(struct stored_row *a, struct stored_row *b)
 {
-    struct kept t = *a;
+    struct stored_row t = *a;
     *a = *b;
     *b = t;
 }
@@ -116,14 +116,14 @@ static void top_add(struct aggregate *a, double v, struct bytes key, struct byte
 {
     struct rows *t = a->state;
     if (t->count == a->query.n && v < t->row[0].v) return;
-    struct kept k = keep(v, key, name, (struct bytes){0});
+    struct stored_row k = stored_row_new(v, key, name, (struct bytes){0});
     if (t->count < a->query.n) {
         append(t, k);
         sift_up(t, t->count - 1);
         return;
     }
     if (rank(&k, &t->row[0]) < 0) {
-        t->held += held(&k) - held(&t->row[0]);
+        t->total_bytes += row_bytes(&k) - row_bytes(&t->row[0]);
         swap(&k, &t->row[0]);
         sift_down(t, 0);
     }
@@ -151,7 +151,7 @@ static void top_encode(const struct aggregate *a, uint32_t partition, uint32_t p
 
 static void top_merge(struct aggregate *a, struct reader *r)
 {
-    while (!r->bad && reader_left(r)) {
+    while (!r->bad && reader_remaining(r)) {
         double v = agg_get_double(r);
         struct bytes key = reader_blob(r), name = reader_blob(r);
         if (v != v) r->bad = true;
@@ -190,8 +190,8 @@ static void grep_value(struct aggregate *a, const struct record *r, const struct
     const uint8_t *at = text.size ? memmem(text.data, text.size, find.data, find.size) : NULL;
     if (!at) return;
     /* What is shown begins at what was found if all does not fit. */
-    if (text.size > AGGREGATE_SHOWN_MAX) text = bytes_of(at, (size_t)(text.data + text.size - at));
-    append(a->state, keep(0, r->key, member ? (struct bytes){0} : item->name, text));
+    if (text.size > AGGREGATE_EXCERPT_MAX) text = bytes_of(at, (size_t)(text.data + text.size - at));
+    append(a->state, stored_row_new(0, r->key, member ? (struct bytes){0} : item->name, text));
 }
 
 /* key, name, shown; to the end. */
@@ -203,15 +203,15 @@ static void grep_encode(const struct aggregate *a, uint32_t partition, uint32_t 
     for (uint32_t i = 0; i < t->count; i++) {
         buf_blob(out, key_of(&t->row[i]));
         buf_blob(out, name_of(&t->row[i]));
-        buf_blob(out, shown_of(&t->row[i]));
+        buf_blob(out, excerpt_of(&t->row[i]));
     }
 }
 
 static void grep_merge(struct aggregate *a, struct reader *r)
 {
-    while (!r->bad && reader_left(r)) {
-        struct bytes key = reader_blob(r), name = reader_blob(r), shown = reader_blob(r);
-        if (!r->bad) append(a->state, keep(0, key, name, shown));
+    while (!r->bad && reader_remaining(r)) {
+        struct bytes key = reader_blob(r), name = reader_blob(r), excerpt = reader_blob(r);
+        if (!r->bad) append(a->state, stored_row_new(0, key, name, excerpt));
     }
 }
 
@@ -225,7 +225,7 @@ static void grep_finish(struct aggregate *a)
     struct rows *t = a->state;
     if (t->count) qsort(t->row, t->count, sizeof *t->row, compare_name);
     for (uint32_t i = 0; i < t->count; i++)
-        agg_row3(a, key_of(&t->row[i]), name_of(&t->row[i]), shown_of(&t->row[i]));
+        agg_row3(a, key_of(&t->row[i]), name_of(&t->row[i]), excerpt_of(&t->row[i]));
 }
 
 const struct agg_kind agg_grep = {.state_size = sizeof(struct rows),

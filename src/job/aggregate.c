@@ -29,10 +29,10 @@ struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max)
     struct bytes *keep[] = {&a->query.field, &a->query.by_field, &a->query.argument, &a->match};
     size_t size = 1;
     for (size_t i = 0; i < 4; i++) size += keep[i]->size;
-    (void)buf_reserve(&a->own, size);
+    (void)buf_reserve(&a->query_bytes, size);
     for (size_t i = 0; i < 4; i++) {
-        buf_append_bytes(&a->own, *keep[i]);
-        *keep[i] = bytes_of(a->own.data + a->own.size - keep[i]->size, keep[i]->size);
+        buf_append_bytes(&a->query_bytes, *keep[i]);
+        *keep[i] = bytes_of(a->query_bytes.data + a->query_bytes.size - keep[i]->size, keep[i]->size);
     }
     a->state = mem_zalloc(a->kind->state_size);
     return a;
@@ -43,12 +43,12 @@ void aggregate_free(struct aggregate *a)
     if (!a) return;
     if (a->kind->deinit) a->kind->deinit(a);
     mem_free(a->state);
-    buf_deinit(&a->own);
+    buf_deinit(&a->query_bytes);
     mem_free(a);
 }
 
 /* Whole numbers of up to 18 digits, the most of all, without the library's help. */
-static bool short_whole(struct bytes t, int64_t *out)
+static bool parse_short_integer(struct bytes t, int64_t *out)
 {
     size_t i = t.size && t.data[0] == '-', from = i;
     int64_t v = 0;
@@ -68,12 +68,12 @@ static bool number_of(const struct record *r, const struct record_item *item, st
     *v = (struct number){0};
     if (r->type == RECORD_ZSET) {
         v->d = item->score;
-        v->whole = v->d == floor(v->d) && fabs(v->d) < 9e15;
-        if (v->whole) v->i = (int64_t)v->d;
+        v->is_integer = v->d == floor(v->d) && fabs(v->d) < 9e15;
+        if (v->is_integer) v->i = (int64_t)v->d;
         return !isnan(v->d);
     }
-    v->whole = short_whole(item->value, &v->i) || bytes_to_i64(item->value, &v->i);
-    if (v->whole) {
+    v->is_integer = parse_short_integer(item->value, &v->i) || bytes_to_i64(item->value, &v->i);
+    if (v->is_integer) {
         v->d = (double)v->i;
         return true;
     }
@@ -82,7 +82,7 @@ static bool number_of(const struct record *r, const struct record_item *item, st
     return true;
 }
 
-bool agg_wants(const struct aggregate *a, const struct record *r, const struct record_item *item)
+bool agg_item_selected(const struct aggregate *a, const struct record *r, const struct record_item *item)
 {
     if (!a->query.field.size) return true;
     return (r->type == RECORD_HASH || r->type == RECORD_ZSET) &&
@@ -95,7 +95,7 @@ bool agg_numbers_of(struct aggregate *a, const struct record *r, agg_number_fn *
     struct number v;
     struct reader at = record_items(r);
     while (record_item(r, &at, &item)) {
-        if (!agg_wants(a, r, &item)) continue;
+        if (!agg_item_selected(a, r, &item)) continue;
         if (!number_of(r, &item, &v))
             a->skipped++;
         else if (fn)
@@ -111,7 +111,7 @@ static bool values_of(struct aggregate *a, const struct record *r)
     struct record_item item;
     struct reader at = record_items(r);
     while (record_item(r, &at, &item))
-        if (agg_wants(a, r, &item)) a->kind->value(a, r, &item);
+        if (agg_item_selected(a, r, &item)) a->kind->value(a, r, &item);
     return !at.bad;
 }
 
@@ -135,7 +135,7 @@ static bool too_large(const struct aggregate *a)
 
 enum aggregate_result aggregate_feed(struct aggregate *a, const struct record *r)
 {
-    a->records += !r->further;
+    a->records += !r->continuation;
     bool good = a->kind->record   ? a->kind->record(a, r)
                 : a->kind->number ? agg_numbers_of(a, r, NULL, NULL)
                                   : values_of(a, r);
@@ -163,7 +163,7 @@ enum aggregate_result aggregate_merge(struct aggregate *a, struct bytes partial)
     a->records += reader_varint(&r);
     a->skipped += reader_varint(&r);
     a->kind->merge(a, &r);
-    if (r.bad || reader_left(&r)) return AGGREGATE_E_CORRUPT;
+    if (r.bad || reader_remaining(&r)) return AGGREGATE_E_CORRUPT;
     return too_large(a) ? AGGREGATE_E_FULL : AGGREGATE_OK;
 }
 

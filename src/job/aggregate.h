@@ -29,9 +29,9 @@
 #include "job/records.h"
 #include "job/spec.h"
 
-#define AGGREGATE_EXACT     65536
+#define AGGREGATE_EXACT_MAX     65536
 #define AGGREGATE_CELLS_MAX 3
-#define AGGREGATE_SHOWN_MAX 256 /* bytes of a value that GREP found */
+#define AGGREGATE_EXCERPT_MAX 256 /* bytes of a value that GREP found */
 
 struct aggregate;
 

@@ -8,13 +8,13 @@
 /* Numbers seen, and what COUNT .. AVG make of them. */
 struct numbers {
     uint64_t count;
-    __int128 whole;        /* the sum of those that are whole */
-    double fraction, lost; /* of the others; what rounding took from it (Neumaier 1974) */
+    __int128 integer_sum;        /* the sum of those that are whole */
+    double float_sum, compensation; /* of the others; what rounding took from it (Neumaier 1974) */
     double min, max;
 };
 
 struct number {
-    bool whole;
+    bool is_integer;
     int64_t i;
     double d; /* always set */
 };
@@ -25,22 +25,22 @@ void numbers_put(const struct numbers *n, struct buf *out);
 void numbers_get(struct numbers *n, struct reader *r);
 
 /* A table from bytes to small numbers 0, 1, ... in the order of their first coming. */
-struct keytab {
+struct key_table {
     uint32_t *slot; /* index + 1 of an entry; 0: free */
     uint32_t mask;  /* slots - 1, or 0 when there is no table */
-    struct keytab_entry {
+    struct key_table_entry {
         uint32_t hash, size;
         uint64_t at; /* in `text` */
     } * entry;
-    uint32_t count, room;
+    uint32_t count, capacity;
     struct buf text;
 };
-void keytab_deinit(struct keytab *t);
-uint32_t keytab_add(struct keytab *t, struct bytes key); /* the one it has, or a new one */
-struct bytes keytab_key(const struct keytab *t, uint32_t index);
-size_t keytab_memory(const struct keytab *t);
+void key_table_deinit(struct key_table *t);
+uint32_t key_table_add(struct key_table *t, struct bytes key); /* the one it has, or a new one */
+struct bytes key_table_key(const struct key_table *t, uint32_t index);
+size_t key_table_memory(const struct key_table *t);
 /* The indices in the order of their keys; the caller's to free. */
-uint32_t *keytab_sorted(const struct keytab *t);
+uint32_t *key_table_sorted(const struct key_table *t);
 
 struct agg_kind {
     bool partitioned;
@@ -65,7 +65,7 @@ struct aggregate {
     const struct agg_kind *kind;
     struct job_query query; /* its bytes are in `own` */
     struct bytes match;
-    struct buf own;
+    struct buf query_bytes;
     size_t memory_max;
     uint64_t records, skipped;
     void *state;
@@ -77,7 +77,7 @@ struct aggregate {
  * kind's own if given. False: broken. */
 typedef void agg_number_fn(void *ctx, const struct number *v);
 bool agg_numbers_of(struct aggregate *a, const struct record *r, agg_number_fn *fn, void *ctx);
-bool agg_wants(const struct aggregate *a, const struct record *r, const struct record_item *item);
+bool agg_item_selected(const struct aggregate *a, const struct record *r, const struct record_item *item);
 /* A hash's field, or a zset's score as text: false if there is none. `text` holds 40 bytes. */
 bool agg_field(const struct record *r, struct bytes field, char *text, struct bytes *out);
 

@@ -38,7 +38,7 @@ static void check_run(struct task_engine *e)
 
 static void begin_worker(struct task_engine *e)
 {
-    struct worker_options wo = {.nursery = e->o.nursery, .spill_fd = e->spill_fd};
+    struct worker_options wo = {.fork_server = e->o.fork_server, .spill_fd = e->spill_fd};
     char error[WORKER_ERROR_MAX];
     e->worker = worker_spawn(&wo, e->o.spec, &e->o.task, error);
     if (!e->worker) fail(e, error);
@@ -57,7 +57,7 @@ struct task_engine *task_engine_new(const struct task_engine_options *o)
         if (e->spill_fd < 0) fail(e, text);
     }
     if (e->failed) return e;
-    if (o->nursery && !query) {
+    if (o->fork_server && !query) {
         begin_worker(e);
         return e;
     }
@@ -79,10 +79,10 @@ void task_engine_free(struct task_engine *e)
 
 /* ---- input ---- */
 
-bool task_engine_has_room(const struct task_engine *e)
+bool task_engine_can_feed(const struct task_engine *e)
 {
     if (e->ended || e->failed) return false;
-    return !e->worker || worker_room(e->worker) >= TASK_ENGINE_PIECE;
+    return !e->worker || worker_queue_free(e->worker) >= TASK_ENGINE_PIECE;
 }
 
 void task_engine_feed(struct task_engine *e, struct bytes piece)
@@ -100,7 +100,7 @@ void task_engine_feed(struct task_engine *e, struct bytes piece)
 static bool put_items(struct buf *out, const struct record *r)
 {
     struct record_item item;
-    struct record_writer w = record_begin(out, r->type, r->key, r->further);
+    struct record_writer w = record_begin(out, r->type, r->key, r->continuation);
     struct reader at = record_items(r);
     while (record_item(r, &at, &item)) {
         if (record_part_full(&w)) {
@@ -147,10 +147,10 @@ void task_engine_end(struct task_engine *e)
 
 static void on_event(struct task_engine *e, const struct worker_event *ev)
 {
-    char why[TASK_ERROR_MAX];
+    char error[TASK_ERROR_MAX];
     switch (ev->type) {
     case WORKER_EV_OUT:
-        if (!e->o.out(e->o.ctx, ev->partition, ev->pairs, why)) fail(e, why);
+        if (!e->o.out(e->o.ctx, ev->partition, ev->pairs, error)) fail(e, error);
         return;
     case WORKER_EV_DONE:
         e->done = true;

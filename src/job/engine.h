@@ -13,12 +13,12 @@
     (256u << 10) /* so much of a stream can always be fed where there is room */
 
 struct task_engine;
-struct nursery; /* job/fork_server.h */
+struct fork_server; /* job/fork_server.h */
 
 struct task_engine_options {
     const struct job_spec *spec; /* borrowed until task_engine_free */
     struct worker_task task;
-    struct nursery *nursery; /* of workers for users' Lua; NULL: in this process */
+    struct fork_server *fork_server; /* of workers for users' Lua; NULL: in this process */
     const char *dir;         /* for the spill file; NULL: there is none */
     task_out *out;
     void *ctx;
@@ -29,7 +29,7 @@ struct task_engine *task_engine_new(const struct task_engine_options *o);
 void task_engine_free(struct task_engine *e); /* kills its process, if there is one */
 
 /* May something be fed now? If not: pump. */
-bool task_engine_has_room(const struct task_engine *e);
+bool task_engine_can_feed(const struct task_engine *e);
 /* Of a map: one record, of whatever size; large collections are divided where that is needed. */
 void task_engine_record(struct task_engine *e, const struct record *r);
 /* Of a reduce: a piece of the pairs, cut anywhere. */

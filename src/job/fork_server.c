@@ -17,9 +17,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { CONTROL_FD = 3, PATIENCE_S = 10 };
+enum { CONTROL_FD = 3, TIMEOUT_S = 10 };
 
-struct nursery {
+struct fork_server {
     const char *program;
     pthread_mutex_t mutex;
     pid_t pid; /* 0: none */
@@ -34,16 +34,16 @@ union control {
 
 /* ---- the parent's side ---- */
 
-struct nursery *nursery_new(const char *program)
+struct fork_server *fork_server_new(const char *program)
 {
-    struct nursery *n = mem_zalloc(sizeof *n);
-    *n = (struct nursery){.program = program, .fd = -1};
+    struct fork_server *n = mem_zalloc(sizeof *n);
+    *n = (struct fork_server){.program = program, .fd = -1};
     pthread_mutex_init(&n->mutex, NULL);
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
     return n;
 }
 
-static void end(struct nursery *n)
+static void server_stop(struct fork_server *n)
 {
     if (!n->pid) return;
     (void)close(n->fd);
@@ -52,20 +52,20 @@ static void end(struct nursery *n)
     n->pid = 0;
 }
 
-void nursery_free(struct nursery *n)
+void fork_server_free(struct fork_server *n)
 {
     if (!n) return;
-    end(n);
+    server_stop(n);
     pthread_mutex_destroy(&n->mutex);
     mem_free(n);
 }
 
-static int spawn(struct nursery *n, int fd)
+static int spawn(struct fork_server *n, int fd)
 {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     sigset_t none, all;
-    char *argv[] = {(char *)n->program, NURSERY_ARGUMENT, NULL}, *environment[] = {NULL};
+    char *argv[] = {(char *)n->program, FORK_SERVER_ARGUMENT, NULL}, *environment[] = {NULL};
     (void)sigemptyset(&none);
     (void)sigfillset(&all);
     (void)posix_spawn_file_actions_init(&actions);
@@ -82,15 +82,15 @@ static int spawn(struct nursery *n, int fd)
     return bad;
 }
 
-static int begin(struct nursery *n)
+static int server_start(struct fork_server *n)
 {
-    const struct timeval patience = {.tv_sec = PATIENCE_S};
+    const struct timeval timeout = {.tv_sec = TIMEOUT_S};
     int pair[2];
     if (n->pid) return 0;
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair)) return errno;
     /* Above what the child will use, so that no dup2 covers it. */
     int child = fcntl(pair[1], F_DUPFD_CLOEXEC, 16), bad = child < 0 ? errno : 0;
-    if (!bad && setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience))
+    if (!bad && setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout))
         bad = errno;
     if (!bad) bad = spawn(n, child);
     (void)close(pair[1]);
@@ -105,7 +105,7 @@ static int begin(struct nursery *n)
 }
 
 /* The pid, a negative errno, or 0: the nursery is gone, or as good as gone. */
-static pid_t ask(struct nursery *n, int socket_fd, int spill_fd)
+static pid_t request_spawn(struct fork_server *n, int socket_fd, int spill_fd)
 {
     union control control = {{0}};
     struct iovec one = {.iov_base = "b", .iov_len = 1};
@@ -125,15 +125,15 @@ static pid_t ask(struct nursery *n, int socket_fd, int spill_fd)
     return got == sizeof pid ? pid : 0;
 }
 
-pid_t nursery_birth(struct nursery *n, int socket_fd, int spill_fd, char *error, size_t error_size)
+pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error, size_t error_size)
 {
     pid_t pid = 0;
     int bad = 0;
     pthread_mutex_lock(&n->mutex);
-    for (int turn = 0; turn < 2 && pid == 0 && !bad; turn++) {
-        bad = begin(n);
-        if (!bad) pid = ask(n, socket_fd, spill_fd);
-        if (!bad && pid == 0) end(n);
+    for (int attempt = 0; attempt < 2 && pid == 0 && !bad; attempt++) {
+        bad = server_start(n);
+        if (!bad) pid = request_spawn(n, socket_fd, spill_fd);
+        if (!bad && pid == 0) server_stop(n);
     }
     pthread_mutex_unlock(&n->mutex);
     if (pid > 0) return pid;
@@ -146,12 +146,12 @@ pid_t nursery_birth(struct nursery *n, int socket_fd, int spill_fd, char *error,
 
 /* ---- the process ---- */
 
-struct birth {
+struct spawn_request {
     int fd[2]; /* -1: none */
 };
 
 /* False: the parent is gone. */
-static bool receive(struct birth *b)
+static bool receive(struct spawn_request *b)
 {
     union control control;
     char byte;
@@ -170,7 +170,7 @@ static bool receive(struct birth *b)
 }
 
 /* Moves them where a worker looks for them. */
-static int be_worker(const struct birth *b)
+static int run_worker(const struct spawn_request *b)
 {
     int socket_fd = fcntl(b->fd[0], F_DUPFD_CLOEXEC, 16);
     int spill_fd = b->fd[1] < 0 ? -1 : fcntl(b->fd[1], F_DUPFD_CLOEXEC, 16);
@@ -184,35 +184,35 @@ static int be_worker(const struct birth *b)
 }
 
 /* Born of a child that ends at once, so that it is the parent's. `pid`: shared with that child. */
-static int32_t bear(const struct birth *b, volatile int32_t *pid)
+static int32_t double_fork(const struct spawn_request *b, volatile int32_t *pid)
 {
     *pid = -ECHILD;
-    pid_t between = fork();
-    if (between < 0) return -errno;
-    if (between == 0) {
+    pid_t intermediate = fork();
+    if (intermediate < 0) return -errno;
+    if (intermediate == 0) {
         pid_t worker = fork();
-        if (worker == 0) _exit(be_worker(b));
+        if (worker == 0) _exit(run_worker(b));
         *pid = worker < 0 ? -errno : worker;
         _exit(0);
     }
-    while (waitpid(between, NULL, 0) < 0 && errno == EINTR) continue;
+    while (waitpid(intermediate, NULL, 0) < 0 && errno == EINTR) continue;
     return *pid;
 }
 
-int nursery_main(void)
+int fork_server_main(void)
 {
-    struct birth b;
-    (void)prctl(PR_SET_NAME, NURSERY_ARGUMENT);
+    struct spawn_request b;
+    (void)prctl(PR_SET_NAME, FORK_SERVER_ARGUMENT);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(CONTROL_FD + 1, ~0u, 0);
     volatile int32_t *pid =
         mmap(NULL, sizeof *pid, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (pid == MAP_FAILED) return 1;
     while (receive(&b)) {
-        int32_t said = bear(&b, pid);
+        int32_t result = double_fork(&b, pid);
         for (int i = 0; i < 2; i++)
             if (b.fd[i] >= 0) (void)close(b.fd[i]);
-        if (send(CONTROL_FD, &said, sizeof said, MSG_NOSIGNAL) != sizeof said) break;
+        if (send(CONTROL_FD, &result, sizeof result, MSG_NOSIGNAL) != sizeof result) break;
     }
     return 0;
 }

@@ -11,18 +11,18 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-struct nursery;
+struct fork_server;
 
 /* program: calls nursery_main when started with this as its only argument. Borrowed. */
-#define NURSERY_ARGUMENT "job-nursery"
-struct nursery *nursery_new(const char *program);
-void nursery_free(struct nursery *n); /* NULL is fine. Workers live on */
+#define FORK_SERVER_ARGUMENT "job-nursery"
+struct fork_server *fork_server_new(const char *program);
+void fork_server_free(struct fork_server *n); /* NULL is fine. Workers live on */
 /* A worker with these descriptors as WORKER_FD and WORKER_SPILL_FD (-1: none); both stay the
  * caller's. Any thread. Waits for it, a millisecond on the whole. Its pid, or -1: `error` says why.
  */
-pid_t nursery_birth(struct nursery *n, int socket_fd, int spill_fd, char *error, size_t error_size);
+pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error, size_t error_size);
 
 /* The process, and then in each child the worker's. */
-int nursery_main(void);
+int fork_server_main(void);
 
 #endif

@@ -19,7 +19,7 @@ void job_run_end(struct job *j, struct job_task *task, int r)
     task->run[r].live = false;
 }
 
-void job_run_kill(struct job_turn *t, uint32_t task, int r)
+void job_run_kill(struct job_step_ctx *t, uint32_t task, int r)
 {
     struct job_run *run = &t->j->task[task].run[r];
     job_emit(t, (struct job_effect){.type = JOB_FX_KILL,
@@ -30,7 +30,7 @@ void job_run_kill(struct job_turn *t, uint32_t task, int r)
 }
 
 /* Eight buckets to an octave of milliseconds: within an eighth of the truth. */
-static uint32_t took_bucket(int64_t ms)
+static uint32_t duration_bucket(int64_t ms)
 {
     uint64_t v = ms < 8 ? 8 : (uint64_t)ms;
     uint32_t octave = 63 - (uint32_t)__builtin_clzll(v);
@@ -38,10 +38,10 @@ static uint32_t took_bucket(int64_t ms)
     return b > 255 ? 255 : b;
 }
 
-void job_took(struct job *j, int64_t ms)
+void job_add_duration(struct job *j, int64_t ms)
 {
-    j->took[took_bucket(ms)]++;
-    j->took_count++;
+    j->durations[duration_bucket(ms)]++;
+    j->duration_count++;
 }
 
 /* The upper edge of the bucket of the median; at least 8 ms. */
@@ -49,11 +49,11 @@ static int64_t median_ms(const struct job *j)
 {
     uint32_t seen = 0, b = 0;
     for (; b < 255; b++)
-        if ((seen += j->took[b]) * 2 >= j->took_count) break;
+        if ((seen += j->durations[b]) * 2 >= j->duration_count) break;
     return (int64_t)(9 + b % 8) << (b / 8);
 }
 
-static bool has_room(const struct job_node *n)
+static bool has_free_slot(const struct job_node *n)
 {
     return n && n->up && n->busy < n->slots;
 }
@@ -67,10 +67,10 @@ static bool runs_on(const struct job_task *task, uint32_t node)
 
 static bool fits(const struct job_task *task, const struct job_node *n, uint32_t avoid)
 {
-    return has_room(n) && n->id != avoid && !runs_on(task, n->id);
+    return has_free_slot(n) && n->id != avoid && !runs_on(task, n->id);
 }
 
-static struct job_node *freer(struct job_node *a, struct job_node *b)
+static struct job_node *less_busy(struct job_node *a, struct job_node *b)
 {
     if (!a) return b;
     return b->slots - b->busy > a->slots - a->busy ? b : a;
@@ -84,22 +84,22 @@ static struct job_node *pick_holder(struct job *j, const struct job_task *task, 
         struct job_node *n = job_node_find(j, task->holder[i]);
         bool last = i == task->holder_count - 1;
         if (task->unfit >> i & 1 || !fits(task, n, avoid)) continue;
-        if (!last || !best) best = freer(best, n);
+        if (!last || !best) best = less_busy(best, n);
     }
     return best;
 }
 
-static struct job_node *pick_but(struct job *j, uint32_t task, uint32_t avoid)
+static struct job_node *pick_except(struct job *j, uint32_t task, uint32_t avoid)
 {
     const struct job_task *t = &j->task[task];
     struct job_node *best = pick_holder(j, t, avoid);
     if (best || (job_is_map(j, task) && t->holder_count)) return best;
     for (uint32_t i = 0; i < j->nodes; i++)
-        if (fits(t, &j->node[i], avoid)) best = freer(best, &j->node[i]);
+        if (fits(t, &j->node[i], avoid)) best = less_busy(best, &j->node[i]);
     return best;
 }
 
-static bool holds(const struct job_task *task, uint32_t node)
+static bool is_holder(const struct job_task *task, uint32_t node)
 {
     for (int i = 0; i < task->holder_count; i++)
         if (task->holder[i] == node) return !(task->unfit >> i & 1);
@@ -107,13 +107,13 @@ static bool holds(const struct job_task *task, uint32_t node)
 }
 
 /* Somebody else can run it, now or when it has room. */
-static bool has_place(const struct job *j, uint32_t task, uint32_t avoid)
+static bool has_other_candidate(const struct job *j, uint32_t task, uint32_t avoid)
 {
     const struct job_task *t = &j->task[task];
     bool anywhere = !job_is_map(j, task) || !t->holder_count;
     for (uint32_t i = 0; i < j->nodes; i++) {
         const struct job_node *n = &j->node[i];
-        if (n->up && n->slots && n->id != avoid && (anywhere || holds(t, n->id))) return true;
+        if (n->up && n->slots && n->id != avoid && (anywhere || is_holder(t, n->id))) return true;
     }
     return false;
 }
@@ -123,11 +123,11 @@ static bool has_place(const struct job *j, uint32_t task, uint32_t avoid)
 static struct job_node *pick(struct job *j, uint32_t task)
 {
     uint32_t avoid = j->task[task].avoid;
-    struct job_node *n = pick_but(j, task, avoid);
-    return n || !avoid || has_place(j, task, avoid) ? n : pick_but(j, task, 0);
+    struct job_node *n = pick_except(j, task, avoid);
+    return n || !avoid || has_other_candidate(j, task, avoid) ? n : pick_except(j, task, 0);
 }
 
-static bool start(struct job_turn *t, uint32_t index)
+static bool start(struct job_step_ctx *t, uint32_t index)
 {
     struct job_task *task = &t->j->task[index];
     struct job_node *n = pick(t->j, index);
@@ -137,7 +137,7 @@ static bool start(struct job_turn *t, uint32_t index)
                                     .number = ++task->started,
                                     .node = n->id,
                                     .started_ms = t->j->now_ms,
-                                    .heard_ms = t->j->now_ms};
+                                    .last_report_ms = t->j->now_ms};
     task->state = JOB_TASK_RUNNING;
     n->busy++;
     job_emit(t, (struct job_effect){.type = JOB_FX_START,
@@ -147,34 +147,34 @@ static bool start(struct job_turn *t, uint32_t index)
     return true;
 }
 
-static bool lags(const struct job *j, const struct job_task *task, int64_t bound_ms)
+static bool is_straggler(const struct job *j, const struct job_task *task, int64_t bound_ms)
 {
     if (task->state != JOB_TASK_RUNNING || task->run[0].live == task->run[1].live) return false;
     const struct job_run *run = &task->run[task->run[0].live ? 0 : 1];
     return j->now_ms - run->started_ms > bound_ms;
 }
 
-static void speculate(struct job_turn *t, uint32_t first, uint32_t count, uint32_t done)
+static void speculate(struct job_step_ctx *t, uint32_t first, uint32_t count, uint32_t done)
 {
     struct job *j = t->j;
-    if ((uint64_t)done * 100 <= (uint64_t)count * JOB_SPECULATE_PCT || !j->took_count) return;
+    if ((uint64_t)done * 100 <= (uint64_t)count * JOB_SPECULATE_PCT || !j->duration_count) return;
     int64_t bound = median_ms(j) * JOB_SPECULATE_MULT;
     if (bound < JOB_SPECULATE_MS) bound = JOB_SPECULATE_MS;
     for (uint32_t i = first; i < first + count; i++)
-        if (lags(j, &j->task[i], bound)) start(t, i);
+        if (is_straggler(j, &j->task[i], bound)) start(t, i);
 }
 
-static uint32_t room(const struct job *j)
+static uint32_t free_slots(const struct job *j)
 {
     uint32_t n = 0;
     for (uint32_t i = 0; i < j->nodes; i++)
-        if (has_room(&j->node[i])) n += (uint32_t)(j->node[i].slots - j->node[i].busy);
+        if (has_free_slot(&j->node[i])) n += (uint32_t)(j->node[i].slots - j->node[i].busy);
     return n;
 }
 
-static void schedule_range(struct job_turn *t, uint32_t first, uint32_t count, uint32_t done)
+static void schedule_range(struct job_step_ctx *t, uint32_t first, uint32_t count, uint32_t done)
 {
-    uint32_t left = room(t->j);
+    uint32_t left = free_slots(t->j);
     for (uint32_t i = first; i < first + count && left; i++)
         if (t->j->task[i].state == JOB_TASK_WAITING && start(t, i)) left--;
     if (left) speculate(t, first, count, done);
@@ -182,10 +182,10 @@ static void schedule_range(struct job_turn *t, uint32_t first, uint32_t count, u
 
 /* Map tasks run in REDUCE too: those whose output was lost. A reduce starts once all are there, in
  * a written record (J3). */
-void job_schedule(struct job_turn *t)
+void job_schedule(struct job_step_ctx *t)
 {
     struct job *j = t->j;
-    if (j->over || (j->phase != JOB_MAP && j->phase != JOB_REDUCE)) return;
+    if (j->finished || (j->phase != JOB_MAP && j->phase != JOB_REDUCE)) return;
     if (j->written_phase < JOB_MAP) return;
     if (j->maps_done < j->maps) schedule_range(t, 0, j->maps, j->maps_done);
     bool known = j->written_phase == JOB_REDUCE && j->maps_done == j->maps;

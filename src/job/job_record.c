@@ -83,7 +83,7 @@ static bool task_get(struct reader *r, struct job_task *t)
 }
 
 /* The reader of what the checksum covers; bad if it is not the right one. */
-static struct reader checked(struct bytes record)
+static struct reader verified_reader(struct bytes record)
 {
     struct reader r = {.bad = true}, sum;
     if (record.size < 8) return r;
@@ -95,7 +95,7 @@ static struct reader checked(struct bytes record)
 
 bool job_record_peek(struct bytes record, struct job_record_head *head)
 {
-    struct reader r = checked(record);
+    struct reader r = verified_reader(record);
     struct job_task t;
     *head = (struct job_record_head){0};
     if (!head_get(&r, head)) return false;
@@ -104,14 +104,14 @@ bool job_record_peek(struct bytes record, struct job_record_head *head)
         if (t.state == JOB_TASK_DONE)
             (*(i < head->maps ? &head->maps_done : &head->reduces_done))++;
     }
-    return reader_left(&r) == 0 &&
+    return reader_remaining(&r) == 0 &&
            (head->phase != JOB_COMMITTING || head->reduces_done == head->reduces);
 }
 
 bool job_record_decode(struct job *j, struct bytes record)
 {
     struct job_record_head h;
-    struct reader r = checked(record);
+    struct reader r = verified_reader(record);
     if (!job_record_peek(record, &h) || h.epoch >= j->epoch) return false;
     if (h.reduces != j->reduces || !job_set_maps(j, h.maps)) return false;
     (void)head_get(&r, &h);

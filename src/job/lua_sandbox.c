@@ -26,7 +26,7 @@ static const char *const globals[] = {
     "unpack", "xpcall",       "_G",     "_VERSION",     NULL};
 static const char *const os_names[] = {"clock", "time", NULL};
 
-static int among(const char *const *names, const char *name)
+static int contains(const char *const *names, const char *name)
 {
     for (; *names; names++)
         if (!strcmp(*names, name)) return 1;
@@ -34,12 +34,12 @@ static int among(const char *const *names, const char *name)
 }
 
 /* Removes from the table on top what is not among `names`. */
-static void keep(lua_State *l, const char *const *names)
+static void keep_only(lua_State *l, const char *const *names)
 {
     lua_pushnil(l);
     while (lua_next(l, -2)) {
         lua_pop(l, 1);
-        if (lua_type(l, -1) == LUA_TSTRING && among(names, lua_tostring(l, -1))) continue;
+        if (lua_type(l, -1) == LUA_TSTRING && contains(names, lua_tostring(l, -1))) continue;
         lua_pushvalue(l, -1);
         lua_pushnil(l);
         lua_rawset(l, -4); /* to clear a field while walking is allowed */
@@ -50,12 +50,12 @@ static int open_all(lua_State *l)
 {
     luaL_openlibs(l); /* the one of jit switches the compiler on */
     lua_getglobal(l, "os");
-    keep(l, os_names);
+    keep_only(l, os_names);
     lua_getglobal(l, "string");
     lua_pushnil(l);
     lua_setfield(l, -2, "dump");
     lua_pushvalue(l, LUA_GLOBALSINDEX);
-    keep(l, globals);
+    keep_only(l, globals);
     lua_pushnil(l); /* what require and the debugger found there */
     lua_setfield(l, LUA_REGISTRYINDEX, "_LOADED");
     lua_pushnil(l);

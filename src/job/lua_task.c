@@ -89,7 +89,7 @@ static void push_value(lua_State *l, struct bytes data)
         lua_pushlstring(l, (const char *)v.bytes.data, v.bytes.size);
 }
 
-static struct buf *value_room(struct lua_task *t)
+static struct buf *value_buffer(struct lua_task *t)
 {
     struct buf *b = &t->value[t->phase == COMBINING];
     buf_clear(b);
@@ -98,7 +98,7 @@ static struct buf *value_room(struct lua_task *t)
 
 static struct bytes take_value(struct lua_task *t, lua_State *l, int at)
 {
-    struct buf *to = value_room(t);
+    struct buf *to = value_buffer(t);
     size_t size;
     const char *text;
     switch (lua_type(l, at)) {
@@ -132,9 +132,9 @@ static struct bytes take_key(lua_State *l, int at)
 
 static bool send(struct lua_task *t, uint32_t partition, struct bytes key, struct bytes value)
 {
-    char why[LUA_TASK_ERROR_MAX] = "";
-    if (t->o.out(t->o.ctx, partition, key, value, why)) return true;
-    return fail(t, "%s (task %u, attempt %u)", why, t->o.task, t->o.attempt);
+    char error[LUA_TASK_ERROR_MAX] = "";
+    if (t->o.out(t->o.ctx, partition, key, value, error)) return true;
+    return fail(t, "%s (task %u, attempt %u)", error, t->o.task, t->o.attempt);
 }
 
 static bool put(struct lua_task *t, struct bytes key, struct bytes value)
@@ -245,7 +245,7 @@ static bool group_in_c(struct lua_task *t, uint8_t op, const char *name)
         n++;
     }
     if (r < 0) return fail_sorter(t);
-    struct buf *to = value_room(t);
+    struct buf *to = value_buffer(t);
     task_value_put_number(to, sum);
     return put(t, t->key, buf_bytes(to));
 }
@@ -285,8 +285,8 @@ static void push_collection(lua_State *l, const struct record *r)
     struct record_item item;
     struct reader at = record_items(r);
     bool array = r->type == RECORD_LIST || r->type == RECORD_SET;
-    int n = 0, room = r->count > 1000000 ? 1000000 : (int)r->count;
-    lua_createtable(l, array ? room : 0, array ? 0 : room);
+    int n = 0, capacity = r->count > 1000000 ? 1000000 : (int)r->count;
+    lua_createtable(l, array ? capacity : 0, array ? 0 : capacity);
     while (record_item(r, &at, &item)) {
         if (!array) lua_pushlstring(l, (const char *)item.name.data, item.name.size);
         if (r->type == RECORD_ZSET)
@@ -358,7 +358,7 @@ bool lua_task_pair(struct lua_task *t, struct bytes key, struct bytes value)
     return sorter_add(t->sorter, 0, key, value) || fail_sorter(t);
 }
 
-static bool pass_on(struct lua_task *t, struct groups *g, struct bytes key)
+static bool forward_values(struct lua_task *t, struct groups *g, struct bytes key)
 {
     struct bytes value;
     int r;
@@ -371,9 +371,9 @@ static bool walk(struct lua_task *t, struct groups *g)
 {
     struct bytes key;
     int r;
-    bool as_it_is = t->phase == COMBINING && !t->combine_op && t->combine == LUA_NOREF;
+    bool unchanged = t->phase == COMBINING && !t->combine_op && t->combine == LUA_NOREF;
     while ((r = groups_next(g, &t->partition, &key)) > 0)
-        if (!(as_it_is ? pass_on(t, g, key) : group(t, g, key))) return false;
+        if (!(unchanged ? forward_values(t, g, key) : group(t, g, key))) return false;
     return r < 0 ? fail_sorter(t) : true;
 }
 

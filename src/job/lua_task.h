@@ -29,7 +29,7 @@ struct lua_task;
 /* Takes a pair of the output; borrowed until it returns. False: the task is to fail with what `why`
  * then says (at most LUA_TASK_ERROR_MAX, NUL-terminated). */
 typedef bool lua_task_out(void *ctx, uint32_t partition, struct bytes key, struct bytes value,
-                          char *why);
+                          char *error);
 
 struct lua_task_options {
     const struct job_spec *spec; /* borrowed until lua_task_free */

@@ -9,40 +9,40 @@
 
 struct job_output {
     struct job_output_options o;
-    uint32_t uses, last; /* last: the partition that is being written */
+    uint32_t refs, last; /* last: the partition that is being written */
     int fd;              /* -1: all is in memory */
-    uint64_t filed;      /* bytes in the file; what follows is in `memory` */
+    uint64_t file_bytes;      /* bytes in the file; what follows is in `memory` */
     struct buf memory;
-    uint64_t *begins; /* [partitions + 1] */
+    uint64_t *partition_start; /* [partitions + 1] */
 };
 
 struct job_output *job_output_new(const struct job_output_options *o)
 {
     struct job_output *out = mem_zalloc(sizeof *out);
     ASSERT(o->partitions >= 1 && o->partitions <= JOB_PARTITIONS_MAX);
-    *out = (struct job_output){.o = *o, .uses = 1, .fd = -1};
-    out->begins = mem_zalloc((o->partitions + 1) * sizeof *out->begins);
+    *out = (struct job_output){.o = *o, .refs = 1, .fd = -1};
+    out->partition_start = mem_zalloc((o->partitions + 1) * sizeof *out->partition_start);
     return out;
 }
 
-struct job_output *job_output_use(struct job_output *o)
+struct job_output *job_output_retain(struct job_output *o)
 {
-    o->uses++;
+    o->refs++;
     return o;
 }
 
 void job_output_release(struct job_output *o)
 {
-    if (!o || --o->uses) return;
+    if (!o || --o->refs) return;
     if (o->fd >= 0) (void)close(o->fd);
     buf_deinit(&o->memory);
-    mem_free(o->begins);
+    mem_free(o->partition_start);
     mem_free(o);
 }
 
 uint64_t job_output_bytes(const struct job_output *o)
 {
-    return o->filed + o->memory.size;
+    return o->file_bytes + o->memory.size;
 }
 
 size_t job_output_memory(const struct job_output *o)
@@ -55,56 +55,56 @@ bool job_output_in_memory(const struct job_output *o)
     return o->fd < 0;
 }
 
-static bool system_says(char *why, const char *what)
+static bool fail_errno(char *error, const char *what)
 {
-    (void)snprintf(why, TASK_ERROR_MAX, "the output cannot be %s (%s)", what, strerror(errno));
+    (void)snprintf(error, TASK_ERROR_MAX, "the output cannot be %s (%s)", what, strerror(errno));
     return false;
 }
 
 /* All of the memory goes to the end of the file. */
-static bool to_file(struct job_output *o, char *why)
+static bool to_file(struct job_output *o, char *error)
 {
     if (o->fd < 0) o->fd = worker_spill_open(o->o.dir);
-    if (o->fd < 0) return system_says(why, "kept in a file");
+    if (o->fd < 0) return fail_errno(error, "kept in a file");
     for (size_t at = 0; at < o->memory.size;) {
-        ssize_t n = pwrite(o->fd, o->memory.data + at, o->memory.size - at, (off_t)(o->filed + at));
+        ssize_t n = pwrite(o->fd, o->memory.data + at, o->memory.size - at, (off_t)(o->file_bytes + at));
         if (n < 0 && errno == EINTR) continue;
         if (n == 0) errno = ENOSPC;
-        if (n <= 0) return system_says(why, "written");
+        if (n <= 0) return fail_errno(error, "written");
         at += (size_t)n;
     }
-    o->filed += o->memory.size;
+    o->file_bytes += o->memory.size;
     buf_clear(&o->memory);
     return true;
 }
 
-bool job_output_put(void *ctx, uint32_t partition, struct bytes pairs, char *why)
+bool job_output_put(void *ctx, uint32_t partition, struct bytes pairs, char *error)
 {
     struct job_output *o = ctx;
     if (partition >= o->o.partitions || partition < o->last) {
-        (void)snprintf(why, TASK_ERROR_MAX, "the output came out of order");
+        (void)snprintf(error, TASK_ERROR_MAX, "the output came out of order");
         return false;
     }
     if (job_output_bytes(o) + pairs.size > o->o.bytes_max) {
-        (void)snprintf(why, TASK_ERROR_MAX,
+        (void)snprintf(error, TASK_ERROR_MAX,
                        "more than %llu bytes of output would be kept; raise LIMITS SPILL, or emit "
                        "less",
                        (unsigned long long)o->o.bytes_max);
         return false;
     }
-    while (o->last < partition) o->begins[++o->last] = job_output_bytes(o);
+    while (o->last < partition) o->partition_start[++o->last] = job_output_bytes(o);
     if (o->o.dir && o->memory.size && o->memory.size + pairs.size > o->o.memory_max &&
-        !to_file(o, why))
+        !to_file(o, error))
         return false;
     buf_append_bytes(&o->memory, pairs);
     return true;
 }
 
-bool job_output_end(struct job_output *o, char *why)
+bool job_output_end(struct job_output *o, char *error)
 {
-    while (o->last < o->o.partitions) o->begins[++o->last] = job_output_bytes(o);
+    while (o->last < o->o.partitions) o->partition_start[++o->last] = job_output_bytes(o);
     bool large = o->fd >= 0 || (o->o.dir && o->memory.size > o->o.memory_max);
-    if (large && !to_file(o, why)) return false;
+    if (large && !to_file(o, error)) return false;
     struct buf fit = o->memory.size ? buf_copy(buf_bytes(&o->memory)) : (struct buf){0};
     buf_deinit(&o->memory);
     o->memory = fit;
@@ -128,7 +128,7 @@ bool job_output_read(const struct job_output *o, uint32_t partition, uint64_t of
                      struct buf *out, bool *end)
 {
     ASSERT(o->last == o->o.partitions && partition < o->o.partitions);
-    uint64_t from = o->begins[partition], size = o->begins[partition + 1] - from;
+    uint64_t from = o->partition_start[partition], size = o->partition_start[partition + 1] - from;
     if (offset > size) offset = size;
     size_t n = size - offset < max ? (size_t)(size - offset) : max;
     *end = offset + n == size;

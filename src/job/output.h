@@ -19,12 +19,12 @@ struct job_output_options {
 };
 
 struct job_output *job_output_new(const struct job_output_options *o); /* one use */
-struct job_output *job_output_use(struct job_output *o);
+struct job_output *job_output_retain(struct job_output *o);
 void job_output_release(struct job_output *o); /* NULL is fine; the last one frees it */
 
 task_out job_output_put; /* ctx: the output */
 /* No more: what is to be in the file goes there. False: `why` as with job_output_put. */
-bool job_output_end(struct job_output *o, char *why);
+bool job_output_end(struct job_output *o, char *error);
 
 /* Appends at most `max` bytes of a partition from `offset` on to `out`; *end: those were its last.
  * False: the file cannot be read. */

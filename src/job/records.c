@@ -1,6 +1,6 @@
 #include "job/records.h"
 
-enum { FURTHER = 0x80 };
+enum { CONTINUATION = 0x80 };
 
 const char *record_kind_name(unsigned type)
 {
@@ -11,10 +11,10 @@ const char *record_kind_name(unsigned type)
 static bool parse(struct reader r, struct record *out)
 {
     uint8_t type = reader_u8(&r);
-    *out = (struct record){.type = type & (FURTHER - 1), .further = type & FURTHER, .count = 1};
+    *out = (struct record){.type = type & (CONTINUATION - 1), .continuation = type & CONTINUATION, .count = 1};
     out->key = reader_blob(&r);
     if (out->type != RECORD_STRING) out->count = reader_u32(&r);
-    out->rest = bytes_of(r.at, reader_left(&r));
+    out->rest = bytes_of(r.at, reader_remaining(&r));
     /* An item has a byte at least. */
     return !r.bad && out->type < RECORD_TYPES &&
            (out->type == RECORD_STRING || out->count <= out->rest.size);
@@ -26,7 +26,7 @@ enum record_result record_next(struct bytes *stream, struct record *out)
     uint32_t size = reader_u32(&r);
     if (r.bad) return RECORD_PARTIAL;
     if (size > RECORD_BYTES_MAX) return RECORD_BAD;
-    if (reader_left(&r) < size) return RECORD_PARTIAL;
+    if (reader_remaining(&r) < size) return RECORD_PARTIAL;
     if (!parse(reader_of(bytes_of(r.at, size)), out)) return RECORD_BAD;
     stream->data += 4 + size;
     stream->size -= 4 + size;
@@ -89,11 +89,11 @@ bool record_put_string(struct buf *out, struct bytes key, struct bytes value)
 }
 
 struct record_writer record_begin(struct buf *out, enum record_type type, struct bytes key,
-                                  bool further)
+                                  bool continuation)
 {
     struct record_writer w = {.out = out, .start = out->size, .type = (uint8_t)type};
     buf_u32(out, 0);
-    buf_u8(out, (uint8_t)(type | (further ? FURTHER : 0)));
+    buf_u8(out, (uint8_t)(type | (continuation ? CONTINUATION : 0)));
     buf_blob(out, key);
     w.count_at = out->size;
     buf_u32(out, 0);

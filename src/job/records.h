@@ -24,7 +24,7 @@ enum record_type { RECORD_STRING, RECORD_HASH, RECORD_LIST, RECORD_SET, RECORD_Z
 
 struct record {
     uint8_t type;
-    bool further;      /* the same key as the one before */
+    bool continuation;      /* the same key as the one before */
     uint32_t count;    /* of items; 1 for a string */
     struct bytes key;  /* borrowed from the stream, as all below */
     struct bytes rest; /* a string's value; else the items */
@@ -58,7 +58,7 @@ struct record_writer {
 };
 /* A collection: begin, items, end. `out` belongs to the writer meanwhile. */
 struct record_writer record_begin(struct buf *out, enum record_type type, struct bytes key,
-                                  bool further);
+                                  bool continuation);
 /* False, nothing appended: with this item the frame would be too large. */
 bool record_put_item(struct record_writer *w, const struct record_item *item);
 /* Enough for one part: end it and begin a further one. */

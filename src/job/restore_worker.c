@@ -12,25 +12,25 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { PATIENCE_S = 20, TURNS = 1000 };
+enum { TIMEOUT_S = 20, PAYLOADS_MAX = 1000 };
 
-struct undumper {
-    struct nursery *nursery;
+struct restore_worker {
+    struct fork_server *fork_server;
     pthread_mutex_t mutex;
     pid_t pid; /* 0: none */
     int fd;
-    unsigned turns;
+    unsigned payloads;
 };
 
-struct undumper *undumper_new(struct nursery *n)
+struct restore_worker *restore_worker_new(struct fork_server *n)
 {
-    struct undumper *u = mem_zalloc(sizeof *u);
-    u->nursery = n;
+    struct restore_worker *u = mem_zalloc(sizeof *u);
+    u->fork_server = n;
     pthread_mutex_init(&u->mutex, NULL);
     return u;
 }
 
-static void end(struct undumper *u)
+static void process_stop(struct restore_worker *u)
 {
     if (!u->pid) return;
     (void)close(u->fd);
@@ -39,31 +39,31 @@ static void end(struct undumper *u)
     u->pid = 0;
 }
 
-void undumper_free(struct undumper *u)
+void restore_worker_free(struct restore_worker *u)
 {
     if (!u) return;
-    end(u);
+    process_stop(u);
     pthread_mutex_destroy(&u->mutex);
     mem_free(u);
 }
 
-static bool begin(struct undumper *u)
+static bool process_start(struct restore_worker *u)
 {
-    const struct timeval patience = {.tv_sec = PATIENCE_S};
+    const struct timeval timeout = {.tv_sec = TIMEOUT_S};
     char error[WORKER_ERROR_MAX];
     int pair[2];
-    if (u->pid && u->turns < TURNS) return true;
-    end(u);
+    if (u->pid && u->payloads < PAYLOADS_MAX) return true;
+    process_stop(u);
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair)) return false;
-    pid_t pid = nursery_birth(u->nursery, pair[1], -1, error, sizeof error);
+    pid_t pid = fork_server_spawn(u->fork_server, pair[1], -1, error, sizeof error);
     (void)close(pair[1]);
     bool good = pid > 0 &&
-                setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience) == 0 &&
-                setsockopt(pair[0], SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0;
+                setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout) == 0 &&
+                setsockopt(pair[0], SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout) == 0;
     u->pid = pid > 0 ? pid : 0;
     u->fd = pair[0];
-    u->turns = 0;
-    if (!good && u->pid) end(u);
+    u->payloads = 0;
+    if (!good && u->pid) process_stop(u);
     if (pid <= 0) (void)close(pair[0]);
     return good;
 }
@@ -92,50 +92,50 @@ static bool receive_all(int fd, uint8_t *to, size_t size)
 }
 
 /* Frames are as worker.h has them. */
-static enum undumped converse(struct undumper *u, struct bytes payload, int64_t now_ms,
+static enum restore_worker_result exchange(struct restore_worker *u, struct bytes payload, int64_t now_ms,
                               struct buf *out)
 {
     struct buf head = {0};
-    uint8_t answer[5];
+    uint8_t reply[5];
     buf_u32(&head, (uint32_t)(1 + 8 + payload.size));
-    buf_u8(&head, WORKER_UNDUMP);
+    buf_u8(&head, WORKER_RESTORE);
     buf_u64(&head, (uint64_t)now_ms);
     bool sent = send_all(u->fd, buf_bytes(&head)) && send_all(u->fd, payload);
     buf_deinit(&head);
-    if (!sent || !receive_all(u->fd, answer, sizeof answer)) return UNDUMP_E_PROCESS;
-    struct reader r = reader_of(bytes_of(answer, sizeof answer));
+    if (!sent || !receive_all(u->fd, reply, sizeof reply)) return RESTORE_WORKER_E_PROCESS;
+    struct reader r = reader_of(bytes_of(reply, sizeof reply));
     uint32_t size = reader_u32(&r);
-    if (size == 0 || size > WORKER_FRAME_MAX) return UNDUMP_E_PROCESS;
+    if (size == 0 || size > WORKER_FRAME_MAX) return RESTORE_WORKER_E_PROCESS;
     size_t from = out->size;
-    if (!receive_all(u->fd, buf_reserve(out, size), size - 1)) return UNDUMP_E_PROCESS;
+    if (!receive_all(u->fd, buf_reserve(out, size), size - 1)) return RESTORE_WORKER_E_PROCESS;
     out->size += size - 1;
-    if (answer[4] == WORKER_OUT) return UNDUMPED;
+    if (reply[4] == WORKER_OUT) return RESTORE_WORKER_OK;
     out->size = from;
-    return UNDUMP_E_FORMAT;
+    return RESTORE_WORKER_E_FORMAT;
 }
 
 /* One that ends over its first payload does so over this one; an older one may have been ended. */
-static enum undumped with_process(struct undumper *u, struct bytes payload, int64_t now_ms,
+static enum restore_worker_result parse_in_process(struct restore_worker *u, struct bytes payload, int64_t now_ms,
                                   struct buf *out)
 {
     for (;;) {
-        if (!begin(u)) return UNDUMP_E_PROCESS;
-        bool first = u->turns++ == 0;
-        enum undumped result = converse(u, payload, now_ms, out);
-        if (result != UNDUMP_E_PROCESS) return result;
-        end(u);
-        if (first) return UNDUMP_E_FORMAT;
+        if (!process_start(u)) return RESTORE_WORKER_E_PROCESS;
+        bool first = u->payloads++ == 0;
+        enum restore_worker_result result = exchange(u, payload, now_ms, out);
+        if (result != RESTORE_WORKER_E_PROCESS) return result;
+        process_stop(u);
+        if (first) return RESTORE_WORKER_E_FORMAT;
     }
 }
 
-enum undumped undump(struct undumper *u, struct bytes payload, int64_t now_ms, struct buf *out)
+enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload, int64_t now_ms, struct buf *out)
 {
     char error[RDB_ERROR_MAX];
-    if (!u->nursery)
-        return rdb_payload_commands(payload, now_ms, UNDUMP_MAX, out, error) ? UNDUMPED
-                                                                             : UNDUMP_E_FORMAT;
+    if (!u->fork_server)
+        return rdb_payload_commands(payload, now_ms, RESTORE_WORKER_OUTPUT_MAX, out, error) ? RESTORE_WORKER_OK
+                                                                             : RESTORE_WORKER_E_FORMAT;
     pthread_mutex_lock(&u->mutex);
-    enum undumped result = with_process(u, payload, now_ms, out);
+    enum restore_worker_result result = parse_in_process(u, payload, now_ms, out);
     pthread_mutex_unlock(&u->mutex);
     return result;
 }

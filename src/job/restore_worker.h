@@ -6,18 +6,18 @@
 
 #include "base/buf.h"
 
-#define UNDUMP_MAX (32u << 20) /* bytes of a value's commands */
+#define RESTORE_WORKER_OUTPUT_MAX (32u << 20) /* bytes of a value's commands */
 
-struct undumper;
-struct nursery; /* job/fork_server.h */
+struct restore_worker;
+struct fork_server; /* job/fork_server.h */
 
 /* nursery: that its processes are born of; NULL: it reads them itself, for simulations. */
-struct undumper *undumper_new(struct nursery *n);
-void undumper_free(struct undumper *u); /* NULL is fine */
+struct restore_worker *restore_worker_new(struct fork_server *n);
+void restore_worker_free(struct restore_worker *u); /* NULL is fine */
 
-enum undumped { UNDUMPED, UNDUMP_E_FORMAT, UNDUMP_E_PROCESS };
+enum restore_worker_result { RESTORE_WORKER_OK, RESTORE_WORKER_E_FORMAT, RESTORE_WORKER_E_PROCESS };
 /* Appends the commands that make the value (rdb_payload_commands) of a payload whose sum is right.
  * Waits for them. Any thread. */
-enum undumped undump(struct undumper *u, struct bytes payload, int64_t now_ms, struct buf *out);
+enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload, int64_t now_ms, struct buf *out);
 
 #endif

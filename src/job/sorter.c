@@ -28,7 +28,7 @@ struct run_reader {
     uint64_t at, left; /* what is not in `data` yet */
     struct buf data;
     size_t used;
-    bool over;
+    bool at_end;
     struct pair pair; /* the one it stands at */
 };
 
@@ -57,9 +57,9 @@ struct sorter {
     struct sorter_options o;
     struct buf data;
     struct slot *slot, *scratch;
-    size_t count, room;
+    size_t count, capacity;
     struct run *run;
-    size_t runs, run_room;
+    size_t runs, run_capacity;
     uint64_t spilled;
     struct groups all;
     struct run_reader reader[FAN_IN];
@@ -249,7 +249,7 @@ static bool advance(struct sorter *s, struct run_reader *r)
 {
     if (r->data.size - r->used < 24 && r->left && !refill(s, r, 24)) return false;
     if (r->used == r->data.size) {
-        r->over = true;
+        r->at_end = true;
         return true;
     }
     struct reader in = reader_of(bytes_of(r->data.data + r->used, r->data.size - r->used));
@@ -295,7 +295,7 @@ static bool open_runs(struct groups *g, struct sorter *s, const struct run *run,
         s->reader[i] =
             (struct run_reader){.fd = s->o.spill_fd, .at = run[i].at, .left = run[i].size};
         if (!advance(s, &s->reader[i])) return false;
-        if (!s->reader[i].over) g->heap[g->readers++] = i;
+        if (!s->reader[i].at_end) g->heap[g->readers++] = i;
     }
     for (uint32_t i = g->readers; i-- > 0;) sift(g, i);
     return true;
@@ -307,7 +307,7 @@ static bool step_runs(struct groups *g)
     if (g->more) {
         struct run_reader *r = &g->reader[g->heap[0]];
         if (!advance(g->s, r)) return false;
-        if (r->over) g->heap[0] = g->heap[--g->readers];
+        if (r->at_end) g->heap[0] = g->heap[--g->readers];
         sift(g, 0);
     }
     g->more = g->readers > 0;
@@ -385,9 +385,9 @@ static bool write_groups(struct sorter *s, struct groups *g, struct sorter_run *
 
 static void append_run(struct sorter *s, struct run run)
 {
-    if (s->runs == s->run_room) {
-        s->run_room = s->run_room ? s->run_room * 2 : 16;
-        s->run = mem_realloc(s->run, s->run_room * sizeof *s->run);
+    if (s->runs == s->run_capacity) {
+        s->run_capacity = s->run_capacity ? s->run_capacity * 2 : 16;
+        s->run = mem_realloc(s->run, s->run_capacity * sizeof *s->run);
     }
     s->run[s->runs++] = run;
 }
@@ -429,15 +429,15 @@ static bool merge_oldest(struct sorter *s)
 
 static void grow_slots(struct sorter *s)
 {
-    s->room = s->room ? s->room * 2 : 1024;
-    s->slot = mem_realloc(s->slot, s->room * sizeof *s->slot);
-    s->scratch = mem_realloc(s->scratch, s->room * sizeof *s->scratch);
+    s->capacity = s->capacity ? s->capacity * 2 : 1024;
+    s->slot = mem_realloc(s->slot, s->capacity * sizeof *s->slot);
+    s->scratch = mem_realloc(s->scratch, s->capacity * sizeof *s->scratch);
 }
 
 /* Buffers double when they grow: what they would take after that is what counts. */
 static size_t memory_with(const struct sorter *s, size_t more)
 {
-    size_t data = s->data.capacity, slots = s->room;
+    size_t data = s->data.capacity, slots = s->capacity;
     if (s->data.size + more > data) data = (s->data.size + more) * 2;
     if (s->count == slots) slots = slots ? slots * 2 : 1024;
     return data + slots * 2 * sizeof *s->slot;
@@ -449,7 +449,7 @@ bool sorter_add(struct sorter *s, uint32_t partition, struct bytes key, struct b
     size_t more = key.size + value.size + 20;
     if (s->error[0]) return false;
     if (s->count && memory_with(s, more) > s->o.memory_max && !spill(s)) return false;
-    if (s->count == s->room) grow_slots(s);
+    if (s->count == s->capacity) grow_slots(s);
     s->slot[s->count++] = (struct slot){prefix_of(key), partition, (uint32_t)s->data.size};
     buf_varint(&s->data, key.size);
     buf_varint(&s->data, value.size);

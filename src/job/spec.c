@@ -17,9 +17,9 @@ const char *job_op_name(unsigned op)
     return op < JOB_OPS ? name[op] : "unknown";
 }
 
-static size_t put(char *to, size_t at, size_t room, struct bytes s, bool quote)
+static size_t put(char *to, size_t at, size_t capacity, struct bytes s, bool quote)
 {
-    for (size_t i = 0; i < s.size && at + 1 < room; i++) {
+    for (size_t i = 0; i < s.size && at + 1 < capacity; i++) {
         uint8_t c = s.data[i];
         to[at++] = (char)(quote && (c < 32 || c > 126 || c == '\'') ? '?' : c);
     }
@@ -27,18 +27,18 @@ static size_t put(char *to, size_t at, size_t room, struct bytes s, bool quote)
 }
 
 /* "`what` 'word', `expected`": the word that is meant, as far as it is short. Always false. */
-static bool wrong(struct parse *p, const char *what, const struct bytes *word, const char *expected)
+static bool parse_error(struct parse *p, const char *problem, const struct bytes *arg, const char *expected)
 {
     char *to = p->error->text;
-    size_t room = sizeof p->error->text, n = put(to, 0, room, bytes_str(what), false);
-    if (word) {
-        size_t shown = word->size > 40 ? 40 : word->size;
-        n = put(to, n, room, BYTES(" '"), false);
-        n = put(to, n, room, bytes_of(word->data, shown), true);
-        n = put(to, n, room, word->size > shown ? BYTES("...'") : BYTES("'"), false);
+    size_t capacity = sizeof p->error->text, n = put(to, 0, capacity, bytes_str(problem), false);
+    if (arg) {
+        size_t shown = arg->size > 40 ? 40 : arg->size;
+        n = put(to, n, capacity, BYTES(" '"), false);
+        n = put(to, n, capacity, bytes_of(arg->data, shown), true);
+        n = put(to, n, capacity, arg->size > shown ? BYTES("...'") : BYTES("'"), false);
     }
-    n = put(to, n, room, BYTES("; "), false);
-    n = put(to, n, room, bytes_str(expected), false);
+    n = put(to, n, capacity, BYTES("; "), false);
+    n = put(to, n, capacity, bytes_str(expected), false);
     to[n] = 0;
     return false;
 }
@@ -48,7 +48,7 @@ static bool more(const struct parse *p)
     return p->at < p->count;
 }
 
-static bool word(struct parse *p, const char *w)
+static bool accept_word(struct parse *p, const char *w)
 {
     if (!more(p) || !bytes_equal_nocase(p->arg[p->at], w)) return false;
     p->at++;
@@ -58,10 +58,10 @@ static bool word(struct parse *p, const char *w)
 static bool text(struct parse *p, const char *of, size_t max, struct bytes *out)
 {
     struct bytes name = bytes_str(of);
-    if (!more(p)) return wrong(p, "nothing follows", &name, "it takes an argument");
+    if (!more(p)) return parse_error(p, "nothing follows", &name, "it takes an argument");
     *out = p->arg[p->at++];
     if (out->size <= max) return true;
-    return wrong(p, "too long an argument for", &name, "see docs/JOBS.md, limits");
+    return parse_error(p, "too long an argument for", &name, "see docs/JOBS.md, limits");
 }
 
 /* A number from lo to hi, or with k, m or g behind it (of 1024); `of` says which it takes. */
@@ -70,15 +70,15 @@ static bool number(struct parse *p, const char *of, int64_t lo, int64_t hi, uint
     struct bytes t = {0};
     int64_t v;
     unsigned shift = 0;
-    if (!more(p)) return wrong(p, "a number is missing", NULL, of);
+    if (!more(p)) return parse_error(p, "a number is missing", NULL, of);
     struct bytes shown = t = p->arg[p->at++];
     if (t.size > 1) {
         uint8_t last = t.data[t.size - 1] | 0x20;
         shift = last == 'k' ? 10 : last == 'm' ? 20 : last == 'g' ? 30 : 0;
         if (shift) t.size--;
     }
-    if (!bytes_to_i64(t, &v)) return wrong(p, "not a whole number:", &shown, of);
-    if (v > hi >> shift || v < 0 || v << shift < lo) return wrong(p, "out of range:", &shown, of);
+    if (!bytes_to_i64(t, &v)) return parse_error(p, "not a whole number:", &shown, of);
+    if (v > hi >> shift || v < 0 || v << shift < lo) return parse_error(p, "out of range:", &shown, of);
     *out = (uint64_t)v << shift;
     return true;
 }
@@ -87,8 +87,8 @@ static bool source(struct parse *p, struct bytes *out)
 {
     if (!text(p, "LUA", JOB_SOURCE_MAX, out)) return false;
     if (out->size && out->data[0] == 27)
-        return wrong(p, "LUA was given bytecode", NULL, "give the source");
-    if (!out->size) return wrong(p, "LUA was given an empty source", NULL, "it defines functions");
+        return parse_error(p, "LUA was given bytecode", NULL, "give the source");
+    if (!out->size) return parse_error(p, "LUA was given an empty source", NULL, "it defines functions");
     return true;
 }
 
@@ -96,7 +96,7 @@ static bool source(struct parse *p, struct bytes *out)
 static uint8_t value_op(struct parse *p, enum job_op first)
 {
     for (unsigned op = first; op <= JOB_OP_MAX; op++)
-        if (word(p, job_op_name(op))) return (uint8_t)op;
+        if (accept_word(p, job_op_name(op))) return (uint8_t)op;
     return JOB_OP_NONE;
 }
 
@@ -122,7 +122,7 @@ static bool step(struct parse *p, struct job_query *q)
     long double v;
     if (!text(p, "STEP", 64, &t)) return false;
     if (!bytes_to_double(t, &v) || !(v >= 1e-300L && v <= 1e290L))
-        return wrong(p, "not a width:", &t, "STEP takes a number above 0");
+        return parse_error(p, "not a width:", &t, "STEP takes a number above 0");
     q->step = (double)v;
     return true;
 }
@@ -131,10 +131,10 @@ static bool query_head(struct parse *p, struct job_query *q)
 {
     uint64_t n;
     for (uint8_t op = JOB_OP_COUNT; op < JOB_OPS && !q->op; op++)
-        if (word(p, job_op_name(op))) q->op = op;
+        if (accept_word(p, job_op_name(op))) q->op = op;
     switch (q->op) {
     case JOB_OP_NONE:
-        return wrong(p, more(p) ? "unknown query" : "a query is missing",
+        return parse_error(p, more(p) ? "unknown query" : "a query is missing",
                      more(p) ? &p->arg[p->at] : NULL,
                      "expected COUNT, SUM, MIN, MAX, AVG, TOP n, DISTINCT, QUANTILES, HISTOGRAM, "
                      "GROUP, JOIN pattern or GREP text");
@@ -146,7 +146,7 @@ static bool query_head(struct parse *p, struct job_query *q)
     case JOB_OP_GREP: return text(p, "GREP", JOB_PATTERN_MAX, &q->argument);
     case JOB_OP_GROUP:
         for (uint8_t op = JOB_OP_COUNT; op <= JOB_OP_AVG && !q->group_op; op++)
-            if (word(p, job_op_name(op))) q->group_op = op;
+            if (accept_word(p, job_op_name(op))) q->group_op = op;
         if (!q->group_op) q->group_op = JOB_OP_COUNT;
     }
     return true;
@@ -155,9 +155,9 @@ static bool query_head(struct parse *p, struct job_query *q)
 /* FIELD, BY, STEP; 0: none of them, -1: wrong. */
 static int query_clause(struct parse *p, struct job_query *q)
 {
-    if (word(p, "FIELD")) return text(p, "FIELD", JOB_FIELD_MAX, &q->field) ? 1 : -1;
-    if (word(p, "BY")) return by(p, q) ? 1 : -1;
-    if (q->op == JOB_OP_HISTOGRAM && word(p, "STEP")) return step(p, q) ? 1 : -1;
+    if (accept_word(p, "FIELD")) return text(p, "FIELD", JOB_FIELD_MAX, &q->field) ? 1 : -1;
+    if (accept_word(p, "BY")) return by(p, q) ? 1 : -1;
+    if (q->op == JOB_OP_HISTOGRAM && accept_word(p, "STEP")) return step(p, q) ? 1 : -1;
     return 0;
 }
 
@@ -169,11 +169,11 @@ static bool query_end(struct parse *p, struct job_query *q)
     }
     struct bytes name = bytes_str(job_op_name(q->op));
     if (q->op == JOB_OP_GROUP && !q->by)
-        return wrong(p, "GROUP does not say by what", NULL, "add BY field, or BY PART n");
+        return parse_error(p, "GROUP does not say by what", NULL, "add BY field, or BY PART n");
     if (q->op != JOB_OP_GROUP && q->by)
-        return wrong(p, "BY is not for", &name, "it is for GROUP, COUNT, SUM, MIN, MAX and AVG");
+        return parse_error(p, "BY is not for", &name, "it is for GROUP, COUNT, SUM, MIN, MAX and AVG");
     if (q->op == JOB_OP_JOIN && !q->field.size)
-        return wrong(p, "JOIN does not say on what", NULL,
+        return parse_error(p, "JOIN does not say on what", NULL,
                      "add FIELD f: records with equal f are joined");
     return true;
 }
@@ -181,11 +181,11 @@ static bool query_end(struct parse *p, struct job_query *q)
 static bool type(struct parse *p)
 {
     for (unsigned t = 0; t < RECORD_TYPES; t++)
-        if (word(p, record_kind_name(t))) {
+        if (accept_word(p, record_kind_name(t))) {
             p->s->type = (uint8_t)(t + 1);
             return true;
         }
-    return wrong(p, more(p) ? "unknown type" : "TYPE lacks its argument",
+    return parse_error(p, more(p) ? "unknown type" : "TYPE lacks its argument",
                  more(p) ? &p->arg[p->at] : NULL, "expected string, hash, list, set or zset");
 }
 
@@ -207,13 +207,13 @@ static bool limits(struct parse *p)
     for (bool found = true; found;) {
         found = false;
         for (size_t i = 0; i < sizeof row / sizeof *row; i++)
-            if (word(p, row[i].word)) {
+            if (accept_word(p, row[i].word)) {
                 if (!number(p, row[i].range, row[i].lo, row[i].hi, row[i].to)) return false;
                 found = true;
             }
     }
     if (p->at > from) return true;
-    return wrong(p, more(p) ? "unknown limit" : "LIMITS lacks its arguments",
+    return parse_error(p, more(p) ? "unknown limit" : "LIMITS lacks its arguments",
                  more(p) ? &p->arg[p->at] : NULL,
                  "expected TIME, CPU, MEMORY, SPILL or OUTPUT, and a number");
 }
@@ -224,30 +224,30 @@ static bool snapshot(struct parse *p)
     static const char of[] =
         "SNAPSHOT takes an id as SNAPSHOT CREATE gives it, 16 hexadecimal digits";
     struct bytes t;
-    if (!more(p)) return wrong(p, "an id is missing", NULL, of);
+    if (!more(p)) return parse_error(p, "an id is missing", NULL, of);
     t = p->arg[p->at++];
     bool good = bytes_to_hex64(t, &p->s->snapshot) && p->s->snapshot;
-    return good || wrong(p, "not an id:", &t, of);
+    return good || parse_error(p, "not an id:", &t, of);
 }
 
 /* What SUBMIT and RUN have in common; 0: none of it, -1: wrong. */
 static int common_clause(struct parse *p)
 {
     struct job_spec *s = p->s;
-    if (word(p, "MATCH")) return text(p, "MATCH", JOB_PATTERN_MAX, &s->match) ? 1 : -1;
-    if (word(p, "TYPE")) return type(p) ? 1 : -1;
-    if (word(p, "SNAPSHOT")) return snapshot(p) ? 1 : -1;
-    if (word(p, "LIMITS")) return limits(p) ? 1 : -1;
+    if (accept_word(p, "MATCH")) return text(p, "MATCH", JOB_PATTERN_MAX, &s->match) ? 1 : -1;
+    if (accept_word(p, "TYPE")) return type(p) ? 1 : -1;
+    if (accept_word(p, "SNAPSHOT")) return snapshot(p) ? 1 : -1;
+    if (accept_word(p, "LIMITS")) return limits(p) ? 1 : -1;
     return 0;
 }
 
 static bool step_clause(struct parse *p, bool combine, uint8_t *op, struct bytes *lua)
 {
     struct bytes name = combine ? BYTES("COMBINE") : BYTES("REDUCE");
-    if (word(p, "LUA")) return source(p, lua);
+    if (accept_word(p, "LUA")) return source(p, lua);
     *op = value_op(p, combine ? JOB_OP_SUM : JOB_OP_COUNT);
     if (*op) return true;
-    return wrong(p, "what follows is no way to", &name,
+    return parse_error(p, "what follows is no way to", &name,
                  combine ? "expected LUA source, SUM, MIN or MAX"
                          : "expected LUA source, SUM, COUNT, MIN or MAX");
 }
@@ -256,17 +256,17 @@ static int submit_clause(struct parse *p)
 {
     struct job_spec *s = p->s;
     uint64_t n;
-    if (word(p, "COMBINE")) return step_clause(p, true, &s->combine_op, &s->combine) ? 1 : -1;
-    if (word(p, "REDUCE")) return step_clause(p, false, &s->reduce_op, &s->reduce) ? 1 : -1;
-    if (word(p, "RETURN")) {
+    if (accept_word(p, "COMBINE")) return step_clause(p, true, &s->combine_op, &s->combine) ? 1 : -1;
+    if (accept_word(p, "REDUCE")) return step_clause(p, false, &s->reduce_op, &s->reduce) ? 1 : -1;
+    if (accept_word(p, "RETURN")) {
         s->into = false;
         return 1;
     }
-    if (word(p, "INTO")) {
+    if (accept_word(p, "INTO")) {
         s->into = true;
         return text(p, "INTO", JOB_PATTERN_MAX, &s->prefix) ? 1 : -1;
     }
-    if (word(p, "PARTITIONS")) {
+    if (accept_word(p, "PARTITIONS")) {
         if (!number(p, "PARTITIONS takes a number from 1 to 1024", 1, JOB_PARTITIONS_MAX, &n))
             return -1;
         s->partitions = (uint32_t)n;
@@ -283,7 +283,7 @@ static bool clauses(struct parse *p, bool submit)
         if (!found && p->s->kind == JOB_KIND_QUERY) found = query_clause(p, &p->s->query);
         if (found < 0) return false;
         if (found) continue;
-        return wrong(p, "unknown word", &p->arg[p->at],
+        return parse_error(p, "unknown word", &p->arg[p->at],
                      submit ? "expected COMBINE, REDUCE, MATCH, TYPE, SNAPSHOT, INTO, RETURN, "
                               "PARTITIONS, LIMITS (and for queries FIELD, BY)"
                             : "expected MATCH, TYPE, FIELD, BY, SNAPSHOT or LIMITS");
@@ -291,36 +291,36 @@ static bool clauses(struct parse *p, bool submit)
     return p->s->kind != JOB_KIND_QUERY || query_end(p, &p->s->query);
 }
 
-static bool what(struct parse *p)
+static bool parse_job_kind(struct parse *p)
 {
     struct job_spec *s = p->s;
     uint64_t n;
-    if (word(p, "TASKS")) {
+    if (accept_word(p, "TASKS")) {
         s->kind = JOB_KIND_TASKS;
         if (!number(p, "TASKS takes a number from 1 to 15360", 1,
                     JOB_TASKS_MAX - JOB_PARTITIONS_MAX, &n))
             return false;
         s->tasks = (uint32_t)n;
-        if (word(p, "LUA")) return source(p, &s->map);
-        return wrong(p, "TASKS does not say what to do", NULL, "expected TASKS n LUA source");
+        if (accept_word(p, "LUA")) return source(p, &s->map);
+        return parse_error(p, "TASKS does not say what to do", NULL, "expected TASKS n LUA source");
     }
-    if (!word(p, "MAP"))
-        return wrong(p, "what to do is missing", NULL,
+    if (!accept_word(p, "MAP"))
+        return parse_error(p, "what to do is missing", NULL,
                      "expected MAP LUA source, MAP query or TASKS n LUA source after the name");
-    if (word(p, "LUA")) return source(p, &s->map);
+    if (accept_word(p, "LUA")) return source(p, &s->map);
     s->kind = JOB_KIND_QUERY;
     return query_head(p, &s->query);
 }
 
 /* What does not go together. */
-static bool sense(struct parse *p)
+static bool check_combination(struct parse *p)
 {
     const struct job_spec *s = p->s;
     if (s->kind == JOB_KIND_QUERY &&
         (s->combine.size || s->reduce.size || s->combine_op || s->reduce_op))
-        return wrong(p, "COMBINE and REDUCE are not for queries", NULL, "a query brings its own");
+        return parse_error(p, "COMBINE and REDUCE are not for queries", NULL, "a query brings its own");
     if (s->kind == JOB_KIND_TASKS && (s->type || s->snapshot || !bytes_equal(s->match, BYTES("*"))))
-        return wrong(p, "MATCH, TYPE and SNAPSHOT are not for TASKS", NULL,
+        return parse_error(p, "MATCH, TYPE and SNAPSHOT are not for TASKS", NULL,
                      "its tasks read no keys");
     return true;
 }
@@ -342,8 +342,8 @@ bool job_spec_submit(const struct bytes *args, size_t count, struct job_spec *ou
     struct parse p = {args, 0, count, out, error};
     defaults(out);
     if (!text(&p, "JOB SUBMIT", JOB_NAME_MAX, &out->name)) return false;
-    if (!out->name.size) return wrong(&p, "the job's name is empty", NULL, "give it one");
-    return what(&p) && clauses(&p, true) && sense(&p);
+    if (!out->name.size) return parse_error(&p, "the job's name is empty", NULL, "give it one");
+    return parse_job_kind(&p) && clauses(&p, true) && check_combination(&p);
 }
 
 bool job_spec_run(const struct bytes *args, size_t count, struct job_spec *out,
@@ -355,7 +355,7 @@ bool job_spec_run(const struct bytes *args, size_t count, struct job_spec *out,
     return query_head(&p, &out->query) && clauses(&p, false);
 }
 
-bool job_spec_wants(const struct job_spec *s, struct bytes key, uint8_t type)
+bool job_spec_matches(const struct job_spec *s, struct bytes key, uint8_t type)
 {
     if (s->type && s->type != type + 1) return false;
     return bytes_glob(s->match, key, false) ||

@@ -107,6 +107,6 @@ bool job_spec_decode(struct bytes data, struct job_spec *s)
     s->limits.memory = reader_bounded(&r, INT64_MAX);
     s->limits.spill = reader_bounded(&r, INT64_MAX);
     s->limits.output = reader_bounded(&r, INT64_MAX);
-    return !r.bad && reader_left(&r) == 0 &&
+    return !r.bad && reader_remaining(&r) == 0 &&
            (s->kind == JOB_KIND_QUERY) == (s->query.op != JOB_OP_NONE);
 }

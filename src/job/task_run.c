@@ -33,19 +33,19 @@ static bool fail(struct task_run *t, const char *format, ...)
 
 /* ---- output ---- */
 
-static bool flush_out(struct task_run *t, char *why)
+static bool flush_out(struct task_run *t, char *error)
 {
-    bool good = !t->out.size || t->o.out(t->o.ctx, t->out_partition, buf_bytes(&t->out), why);
+    bool good = !t->out.size || t->o.out(t->o.ctx, t->out_partition, buf_bytes(&t->out), error);
     buf_clear(&t->out);
     return good;
 }
 
-static bool put_pair(void *ctx, uint32_t partition, struct bytes key, struct bytes value, char *why)
+static bool put_pair(void *ctx, uint32_t partition, struct bytes key, struct bytes value, char *error)
 {
     struct task_run *t = ctx;
     if (t->out.size &&
         (partition != t->out_partition || t->out.size + key.size + value.size > TASK_OUT_BYTES) &&
-        !flush_out(t, why))
+        !flush_out(t, error))
         return false;
     t->out_partition = partition;
     size_t was = t->out.size;
@@ -54,7 +54,7 @@ static bool put_pair(void *ctx, uint32_t partition, struct bytes key, struct byt
     t->counts.pairs_out++;
     t->counts.bytes_out += t->out.size - was;
     if (t->counts.bytes_out <= t->o.spec->limits.output || !t->o.task.reduces) return true;
-    (void)snprintf(why, LUA_TASK_ERROR_MAX,
+    (void)snprintf(error, LUA_TASK_ERROR_MAX,
                    "the output is more than %llu bytes; raise LIMITS OUTPUT, or emit less",
                    (unsigned long long)t->o.spec->limits.output);
     return false;
@@ -76,7 +76,7 @@ static bool query_result(struct task_run *t, enum aggregate_result result, const
 static bool query_partials(struct task_run *t)
 {
     struct buf value = {0};
-    char why[TASK_ERROR_MAX];
+    char error[TASK_ERROR_MAX];
     bool good = true;
     for (uint32_t p = 0; good && p < t->o.task.partitions; p++) {
         buf_clear(&value);
@@ -85,8 +85,8 @@ static bool query_partials(struct task_run *t)
         if (value.size > SORTER_VALUE_MAX)
             good = fail(
                 t, "a partial result is over 64 MiB; ask for more PARTITIONS, or narrow MATCH");
-        else if (value.size > 1 && !put_pair(t, p, (struct bytes){0}, buf_bytes(&value), why))
-            good = fail(t, "%s", why);
+        else if (value.size > 1 && !put_pair(t, p, (struct bytes){0}, buf_bytes(&value), error))
+            good = fail(t, "%s", error);
     }
     buf_deinit(&value);
     return good;
@@ -96,12 +96,12 @@ static void query_row(void *ctx, const struct aggregate_row *row)
 {
     struct task_run *t = ctx;
     struct buf value = {0};
-    char why[TASK_ERROR_MAX];
+    char error[TASK_ERROR_MAX];
     if (t->failed) return;
     buf_u8(&value, TASK_ROW);
     buf_u8(&value, row->note);
     for (int i = 1; i < row->count; i++) buf_blob(&value, row->cell[i]);
-    if (!put_pair(t, 0, row->cell[0], buf_bytes(&value), why)) (void)fail(t, "%s", why);
+    if (!put_pair(t, 0, row->cell[0], buf_bytes(&value), error)) (void)fail(t, "%s", error);
     buf_deinit(&value);
 }
 
@@ -110,7 +110,7 @@ static void query_row(void *ctx, const struct aggregate_row *row)
 bool task_run_record(struct task_run *t, const struct record *r)
 {
     if (t->failed) return false;
-    t->counts.records += !r->further;
+    t->counts.records += !r->continuation;
     if (t->query) return query_result(t, aggregate_feed(t->query, r), "a record");
     return lua_task_record(t->lua, r) || fail(t, "%s", lua_task_error(t->lua));
 }
@@ -127,18 +127,18 @@ static bool one_pair(struct task_run *t, struct bytes key, struct bytes value)
 }
 
 /* All whole pairs off the front. A length above its bound is no length. */
-static bool eat_pairs(struct task_run *t, struct bytes *s)
+static bool consume_pairs(struct task_run *t, struct bytes *s)
 {
     for (;;) {
         struct reader r = reader_of(*s);
         struct bytes key = reader_blob(&r), value = reader_blob(&r);
         if (r.bad) return s->size <= TASK_INPUT_MAX || fail(t, "the input came damaged");
         if (!one_pair(t, key, value)) return false;
-        *s = bytes_of(r.at, reader_left(&r));
+        *s = bytes_of(r.at, reader_remaining(&r));
     }
 }
 
-static bool eat_records(struct task_run *t, struct bytes *s)
+static bool consume_records(struct task_run *t, struct bytes *s)
 {
     struct record r;
     enum record_result result;
@@ -157,7 +157,7 @@ bool task_run_feed(struct task_run *t, struct bytes piece)
         buf_append_bytes(&t->stream, piece);
         s = buf_bytes(&t->stream);
     }
-    bool good = t->o.task.reduces ? eat_pairs(t, &s) : eat_records(t, &s);
+    bool good = t->o.task.reduces ? consume_pairs(t, &s) : consume_records(t, &s);
     if (t->stream.size)
         buf_drop_front(&t->stream, t->stream.size - s.size);
     else
@@ -167,7 +167,7 @@ bool task_run_feed(struct task_run *t, struct bytes piece)
 
 bool task_run_end(struct task_run *t)
 {
-    char why[TASK_ERROR_MAX];
+    char error[TASK_ERROR_MAX];
     if (t->failed) return false;
     if (t->stream.size) return fail(t, "the input broke off in the midst of a record");
     if (t->o.spec->kind == JOB_KIND_TASKS && !t->o.task.reduces &&
@@ -177,7 +177,7 @@ bool task_run_end(struct task_run *t)
     if (t->query && !t->o.task.reduces && !query_partials(t)) return false;
     if (t->query && t->o.task.reduces) aggregate_finish(t->query, query_row, t);
     if (t->failed) return false;
-    return flush_out(t, why) || fail(t, "%s", why);
+    return flush_out(t, error) || fail(t, "%s", error);
 }
 
 /* ---- life ---- */

@@ -27,7 +27,7 @@ struct worker_task {
 
 /* Takes whole pairs of the output, partitions in rising order; borrowed until it returns. False:
  * the task is to fail with what `why` (TASK_ERROR_MAX) then says. */
-typedef bool task_out(void *ctx, uint32_t partition, struct bytes pairs, char *why);
+typedef bool task_out(void *ctx, uint32_t partition, struct bytes pairs, char *error);
 
 struct task_run_options {
     const struct job_spec *spec; /* borrowed until task_run_free */

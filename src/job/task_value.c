@@ -11,13 +11,13 @@ bool task_value_get(struct bytes data, struct task_value *out)
     case TASK_NUMBER: {
         uint64_t bits = reader_u64(&r);
         memcpy(&out->number, &bits, sizeof bits);
-        return !r.bad && reader_left(&r) == 0;
+        return !r.bad && reader_remaining(&r) == 0;
     }
     case TASK_TRUE:
-    case TASK_FALSE: return reader_left(&r) == 0;
+    case TASK_FALSE: return reader_remaining(&r) == 0;
     case TASK_STRING:
     case TASK_PARTIAL:
-    case TASK_ROW: out->bytes = bytes_of(r.at, reader_left(&r)); return true;
+    case TASK_ROW: out->bytes = bytes_of(r.at, reader_remaining(&r)); return true;
     }
     return false;
 }

@@ -17,7 +17,7 @@ enum { READ_BYTES = 128 << 10 };
 struct worker {
     pid_t pid;
     int fd;
-    bool reaped, over, killed;
+    bool reaped, finished, killed;
     struct buf out; /* to the worker */
     size_t sent;
     struct buf in;
@@ -61,7 +61,7 @@ struct worker *worker_spawn(const struct worker_options *o, const struct job_spe
     }
     struct worker *w = mem_zalloc(sizeof *w);
     (void)fcntl(pair[0], F_SETFL, O_NONBLOCK);
-    w->pid = nursery_birth(o->nursery, pair[1], o->spill_fd, error, WORKER_ERROR_MAX);
+    w->pid = fork_server_spawn(o->fork_server, pair[1], o->spill_fd, error, WORKER_ERROR_MAX);
     (void)close(pair[1]);
     if (w->pid < 0) {
         (void)close(pair[0]);
@@ -111,10 +111,10 @@ int worker_pid(const struct worker *w)
 
 bool worker_wants_write(const struct worker *w)
 {
-    return !w->over && w->sent < w->out.size;
+    return !w->finished && w->sent < w->out.size;
 }
 
-size_t worker_room(const struct worker *w)
+size_t worker_queue_free(const struct worker *w)
 {
     size_t queued = w->out.size - w->sent;
     return queued < WORKER_QUEUE_MAX ? WORKER_QUEUE_MAX - queued : 0;
@@ -154,7 +154,7 @@ static struct worker_event failed(struct worker *w, bool user, const char *forma
 static struct worker_event failed(struct worker *w, bool user, const char *format, ...)
 {
     va_list args;
-    w->over = true;
+    w->finished = true;
     va_start(args, format);
     (void)vsnprintf(w->error, sizeof w->error, format, args);
     va_end(args);
@@ -162,7 +162,7 @@ static struct worker_event failed(struct worker *w, bool user, const char *forma
 }
 
 /* It is gone without a last word. */
-static struct worker_event gone(struct worker *w)
+static struct worker_event exit_event(struct worker *w)
 {
     int status = reap(w), sig = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
     if (w->killed) return failed(w, false, "the worker was killed");
@@ -181,14 +181,14 @@ static struct worker_event gone(struct worker *w)
                   WEXITSTATUS(status));
 }
 
-static struct worker_event of_counts(struct worker *w, enum worker_frame type, struct bytes payload)
+static struct worker_event counts_event(struct worker *w, enum worker_frame type, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     struct worker_event ev = {.records = reader_u64(&r), .bytes = reader_u64(&r)};
     uint64_t a = reader_u64(&r), b = type == WORKER_DONE ? reader_u64(&r) : 0;
     if (r.bad) return failed(w, false, "a frame of the worker is damaged");
     if (type == WORKER_DONE) {
-        w->over = true;
+        w->finished = true;
         ev.type = WORKER_EV_DONE;
         ev.pairs_out = a;
         ev.bytes_out = b;
@@ -199,7 +199,7 @@ static struct worker_event of_counts(struct worker *w, enum worker_frame type, s
     return ev;
 }
 
-static struct worker_event of_frame(struct worker *w, uint8_t type, struct bytes payload)
+static struct worker_event frame_event(struct worker *w, uint8_t type, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     switch (type) {
@@ -208,10 +208,10 @@ static struct worker_event of_frame(struct worker *w, uint8_t type, struct bytes
         if (r.bad || partition >= JOB_PARTITIONS_MAX) break;
         return (struct worker_event){.type = WORKER_EV_OUT,
                                      .partition = (uint32_t)partition,
-                                     .pairs = bytes_of(r.at, reader_left(&r))};
+                                     .pairs = bytes_of(r.at, reader_remaining(&r))};
     }
     case WORKER_PROGRESS:
-    case WORKER_DONE: return of_counts(w, type, payload);
+    case WORKER_DONE: return counts_event(w, type, payload);
     case WORKER_ERROR:
         return failed(w, true, "%.*s",
                       (int)(payload.size < WORKER_ERROR_MAX ? payload.size : WORKER_ERROR_MAX),
@@ -231,21 +231,21 @@ static bool next_frame(struct worker *w, struct worker_event *ev)
         *ev = failed(w, false, "a frame of the worker is damaged");
         return true;
     }
-    if (reader_left(&r) < size) return false;
+    if (reader_remaining(&r) < size) return false;
     w->used += 4 + size;
-    *ev = of_frame(w, r.at[0], bytes_of(r.at + 1, size - 1));
+    *ev = frame_event(w, r.at[0], bytes_of(r.at + 1, size - 1));
     return true;
 }
 
 struct worker_event worker_next(struct worker *w)
 {
     struct worker_event ev = {.type = WORKER_EV_NOTHING};
-    if (w->over || next_frame(w, &ev)) return ev;
+    if (w->finished || next_frame(w, &ev)) return ev;
     buf_drop_front(&w->in, w->used);
     w->used = 0;
     ssize_t n = read(w->fd, buf_reserve(&w->in, READ_BYTES), READ_BYTES);
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) return ev;
-    if (n <= 0) return gone(w);
+    if (n <= 0) return exit_event(w);
     w->in.size += (size_t)n;
     (void)next_frame(w, &ev);
     return ev;

@@ -39,17 +39,17 @@ enum worker_frame {
     WORKER_PROGRESS,
     WORKER_DONE,
     WORKER_ERROR,
-    WORKER_UNDUMP
+    WORKER_RESTORE
 };
 
 /* The process: never returns to what the parent was. 0: it did what was asked, or said why not. */
 int worker_main(void);
 
 struct worker;
-struct nursery; /* job/fork_server.h */
+struct fork_server; /* job/fork_server.h */
 
 struct worker_options {
-    struct nursery *nursery; /* that it is born of */
+    struct fork_server *fork_server; /* that it is born of */
     int spill_fd; /* worker_spill_open; -1: none. Stays the caller's, who may close it after the
                      spawn */
 };
@@ -68,7 +68,7 @@ int worker_pid(const struct worker *w);
 int worker_fd(const struct worker *w);
 bool worker_wants_write(const struct worker *w);
 /* How many bytes of input may be queued now; 0: write first. */
-size_t worker_room(const struct worker *w);
+size_t worker_queue_free(const struct worker *w);
 void worker_input(struct worker *w, struct bytes piece); /* copies */
 void worker_end(struct worker *w);
 /* Writes what the socket takes. False: the worker is gone (worker_next says why). */

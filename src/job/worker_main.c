@@ -29,7 +29,7 @@ struct work {
     int spill_fd;
     volatile sig_atomic_t writing; /* a frame: no other may come between */
     bool failed, ended;
-    bool undumps; /* it does that, and nothing else */
+    bool restore_mode; /* it does that, and nothing else */
 };
 
 static void write_all(const void *data, size_t size)
@@ -95,13 +95,13 @@ static void send_counts(enum worker_frame type, const uint64_t *v, int count)
 }
 
 /* The only global: a signal has no other way to what it is about. */
-static struct work *beating;
+static struct work *heartbeat_work;
 
 /* Once a second, whatever the user's code is at: the worker lives, and is so far. Not in the midst
  * of another frame. */
-static void beat(int signal_number)
+static void send_heartbeat(int signal_number)
 {
-    const struct work *w = beating;
+    const struct work *w = heartbeat_work;
     int saved = errno;
     (void)signal_number;
     if (!w->writing && !w->failed && !w->ended) {
@@ -113,19 +113,19 @@ static void beat(int signal_number)
     errno = saved;
 }
 
-static bool start_beating(struct work *w)
+static bool start_heartbeat(struct work *w)
 {
-    struct sigaction action = {.sa_handler = beat, .sa_flags = SA_RESTART};
+    struct sigaction action = {.sa_handler = send_heartbeat, .sa_flags = SA_RESTART};
     struct itimerval second = {{1, 0}, {1, 0}};
-    beating = w;
+    heartbeat_work = w;
     return sigaction(SIGALRM, &action, NULL) == 0 && setitimer(ITIMER_REAL, &second, NULL) == 0;
 }
 
 /* ---- output ---- */
 
-static bool send_pairs(void *ctx, uint32_t partition, struct bytes pairs, char *why)
+static bool send_pairs(void *ctx, uint32_t partition, struct bytes pairs, char *error)
 {
-    (void)why;
+    (void)error;
     frame_send_pairs(ctx, partition, pairs);
     return true;
 }
@@ -156,7 +156,7 @@ static bool decode_start(struct work *w)
     w->task.reduces = reader_u8(&r);
     w->task.partitions = (uint32_t)partitions;
     return !r.bad && partitions >= 1 && partitions <= JOB_PARTITIONS_MAX &&
-           job_spec_decode(bytes_of(r.at, reader_left(&r)), &w->spec);
+           job_spec_decode(bytes_of(r.at, reader_remaining(&r)), &w->spec);
 }
 
 static bool begin(struct work *w, struct bytes payload)
@@ -185,17 +185,17 @@ static bool read_dump(struct work *w, struct bytes payload)
     const char *step;
     struct buf commands = {0};
     char error[RDB_ERROR_MAX] = "its checksum is wrong";
-    if (!w->undumps) {
+    if (!w->restore_mode) {
         (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
         (void)setitimer(ITIMER_REAL, &(struct itimerval){{0, 0}, {0, 0}}, NULL);
         if (!worker_sandbox(&limits, &step))
             return fail(w, "a worker cannot lock itself in (%s: %s)", step, strerror(errno));
-        w->undumps = true;
+        w->restore_mode = true;
     }
     struct reader r = reader_of(payload);
     int64_t now_ms = (int64_t)reader_u64(&r);
-    struct bytes dump = reader_take(&r, reader_left(&r));
-    if (rdb_payload_check(dump) && rdb_payload_commands(dump, now_ms, UNDUMP_MAX, &commands, error))
+    struct bytes dump = reader_take(&r, reader_remaining(&r));
+    if (rdb_payload_check(dump) && rdb_payload_commands(dump, now_ms, RESTORE_WORKER_OUTPUT_MAX, &commands, error))
         frame_send(w, WORKER_OUT, buf_bytes(&commands));
     else
         frame_send(w, WORKER_ERROR, bytes_str(error));
@@ -206,7 +206,7 @@ static bool read_dump(struct work *w, struct bytes payload)
 static bool on_frame(struct work *w, uint8_t type, struct bytes payload)
 {
     bool begun = w->run != NULL;
-    if (type == WORKER_UNDUMP && !begun) return read_dump(w, payload);
+    if (type == WORKER_RESTORE && !begun) return read_dump(w, payload);
     if (type == WORKER_START && !begun) return begin(w, payload);
     if (type == WORKER_INPUT && begun) return task_run_feed(w->run, payload) || failed(w);
     if (type == WORKER_END && begun) return finish(w);
@@ -221,7 +221,7 @@ static bool frames(struct work *w)
         uint32_t size = reader_u32(&r);
         if (!r.bad && (size == 0 || size > WORKER_FRAME_MAX))
             return fail(w, "a frame came damaged");
-        if (r.bad || reader_left(&r) < size) break;
+        if (r.bad || reader_remaining(&r) < size) break;
         w->used += 4 + size;
         if (!on_frame(w, r.at[0], bytes_of(r.at + 1, size - 1)) || w->ended || w->failed)
             return false;
@@ -252,7 +252,7 @@ int worker_main(void)
     (void)setenv("TZ", "UTC0", 1); /* else the C library would look for a file */
     (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0}); /* see host/pool.h */
     tzset();
-    if (!start_beating(&w)) _exit(1);
+    if (!start_heartbeat(&w)) _exit(1);
     while (frames(&w) && receive(&w)) continue;
     _exit(w.ended || w.failed ? 0 : 1);
 }

@@ -45,10 +45,10 @@ static uint64_t mapped_now(void)
     return (uint64_t)strtoul(line, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-static bool limit(int what, uint64_t value)
+static bool limit(int resource, uint64_t value)
 {
     struct rlimit l = {value, value};
-    return setrlimit(what, &l) == 0;
+    return setrlimit(resource, &l) == 0;
 }
 
 static bool set_limits(const struct worker_limits *l)
@@ -73,7 +73,7 @@ static int add_rules(scmp_filter_ctx filter)
     return bad;
 }
 
-static bool lock_in(void)
+static bool install_seccomp(void)
 {
     scmp_filter_ctx filter = seccomp_init(SCMP_ACT_KILL_PROCESS);
     if (!filter) {
@@ -96,5 +96,5 @@ bool worker_sandbox(const struct worker_limits *limits, const char **step)
     *step = "no new privileges";
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_DUMPABLE, 0, 0, 0, 0)) return false;
     *step = "seccomp";
-    return lock_in();
+    return install_seccomp();
 }

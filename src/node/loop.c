@@ -4,46 +4,46 @@
 #include "node/loop.h"
 #include "base/mem.h"
 
-#define RINGS_MAX    256 /* alarms in one turn */
-#define SCRATCH_KEEP (4u << 20)
-#define BEAT_EVERY   (1000 * MS) /* a write to an idle log, to know that the device lives */
+#define TIMERS_PER_ITERATION_MAX    256 /* alarms in one turn */
+#define SCRATCH_BYTES_MAX (4u << 20)
+#define WAL_PROBE_INTERVAL   (1000 * MS) /* a write to an idle log, to know that the device lives */
 
 /* Others wait for it: for what a split bore, for the record of a seal or a merge; or a merge waits,
  * which a wipe in memory would hide. */
-static bool wants_flush(const struct group *g)
+static bool needs_flush(const struct group *g)
 {
     const struct shard *s = g->shard;
-    return shard_unborn(s) || s->sealed > s->flushed || (g->row.merge_id && s->wiped > s->flushed);
+    return shard_has_unflushed_child(s) || s->sealed > s->flushed || (g->row.merge_id && s->wiped > s->flushed);
 }
 
 /* Each part does what is due, and says by itself when it wants to be looked at again (group_due).
  */
-void group_look(struct alarm *a)
+void group_on_timer(struct timer *a)
 {
-    struct group *g = LIST_OF(a, struct group, look);
+    struct group *g = LIST_OF(a, struct group, tick_timer);
     if (g->node->dead) return;
-    io_doing(g->node->io, "looking after a group", g->id);
+    io_set_activity(g->node->io, "looking after a group", g->id);
     g->busy = false;
-    g->news |= g->leading; /* is its lease held? */
-    group_signal(g, CAUSE_ANY);
-    replica_look(g);
-    pins_look(g);
-    group_eras_look(g);
+    g->report_due |= g->leading; /* is its lease held? */
+    group_signal(g, WAIT_ANY_REASON);
+    replica_lifecycle_tick(g);
+    pins_tick(g);
+    group_past_terms_tick(g);
     if (!g->px || g->broken) return;
-    group_tick(g);
-    rebuild_look(g);
-    transfer_look(g);
+    group_paxos_tick(g);
+    rebuild_tick(g);
+    transfer_tick(g);
     if (!g->shard) return;
-    if (wants_flush(g) && group_due(g, g->flush_retry_at)) (void)group_flush(g);
+    if (needs_flush(g) && group_due(g, g->flush_retry_at)) (void)group_flush(g);
     group_expire(g);
-    txn_look(g);
-    cut_look(g);
+    txn_recover_tick(g);
+    group_freeze_tick(g);
     reconcile(g);
-    if (g->shard->batch.size || g->config_wanted.size)
+    if (g->shard->batch.size || g->desired_config.size)
         group_wake(g); /* a full window, or a transfer, held it back */
 }
 
-static void rates(struct node *n)
+static void update_rates(struct node *n)
 {
     if (n->now - n->ops_at < 1000 * MS) return;
     uint64_t passed = n->now - n->ops_at;
@@ -56,141 +56,141 @@ static void rates(struct node *n)
         if (rate == g->load_rate && !rate) continue;
         g->load_rate = rate;
         g->load_before = g->load;
-        g->news = true;
+        g->report_due = true;
     }
 }
 
 /* The same for the rooms' chores (node_due). */
-void node_look(struct alarm *a)
+void node_on_timer(struct timer *a)
 {
-    struct node *n = LIST_OF(a, struct node, look);
+    struct node *n = LIST_OF(a, struct node, tick_timer);
     if (n->dead) return;
-    io_doing(n->io, "looking after the node", UINT32_MAX);
-    n->looked_at = n->now;
-    n->campaigns_begun = 0;
-    n->advanced = true; /* an answer's time may be over */
-    enum log_room room = log_room(n->log);
-    bool full = room != LOG_ROOM_OK;
-    if (full != n->log_full)
+    io_set_activity(n->io, "looking after the node", UINT32_MAX);
+    n->ticked_at = n->now;
+    n->campaigns_started = 0;
+    n->replies_ready = true; /* an answer's time may be over */
+    enum wal_space_state space = wal_space_state(n->wal);
+    bool full = space != WAL_SPACE_OK;
+    if (full != n->wal_full)
         node_log(n, full ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
                  full ? "the disk is nearly full: writes are refused until there is room"
                       : "there is room on the disk again: writes are accepted");
-    n->log_full = full;
-    n->log_stuck = room == LOG_ROOM_NONE;
+    n->wal_full = full;
+    n->wal_blocked = space == WAL_SPACE_NONE;
     if (peers_changed(n))
         for (uint32_t i = 0; i < n->group_count; i++)
-            alarm_set(&n->alarms, &n->group[i]->look, n->now);
-    auth_look(n);
-    http_look(n);
-    clients_look(n);
-    cuts_look(n);
+            timer_set(&n->timers, &n->group[i]->tick_timer, n->now);
+    auth_tick(n);
+    http_tick(n);
+    clients_tick(n);
+    db_snapshot_creations_tick(n);
     snapshot_leases_tick(n);
-    job_calls_look(n);
-    jobs_look(n);
-    opens_look(n);
-    tasks_look(n);
-    scrub_look(n);
-    seats_flush(n);
-    shadows_look(n);
-    health_spread_leaders(n);
-    rates(n);
-    ring_turn(n);
-    driver_turn(n);
-    join_turn(n);
-    health_turn(n);
+    job_commands_tick(n);
+    jobs_tick(n);
+    snapshot_opens_tick(n);
+    tasks_tick(n);
+    scrub_tick(n);
+    groups_flush_tick(n);
+    shadows_tick(n);
+    health_rebalance_leaders(n);
+    update_rates(n);
+    ring_tick(n);
+    placement_driver_tick(n);
+    join_tick(n);
+    health_tick(n);
     availability_tick(n);
     group_log_tick(n);
-    if (n->taking_part && node_every(n, &n->beat_at, BEAT_EVERY)) {
-        if (n->now - log_last_completion(n->log) > BEAT_EVERY)
-            (void)log_append(n->log, &(struct log_record){.type = LOG_BEAT});
+    if (n->active && node_every(n, &n->wal_probe_at, WAL_PROBE_INTERVAL)) {
+        if (n->now - wal_last_completion(n->wal) > WAL_PROBE_INTERVAL)
+            (void)wal_append(n->wal, &(struct wal_record){.type = WAL_MARKER});
     }
 }
 
-static void release(struct node *n)
+static void release_replies(struct node *n)
 {
     struct list *next;
-    n->advanced = false;
-    io_doing(n->io, "giving replies", UINT32_MAX);
+    n->replies_ready = false;
+    io_set_activity(n->io, "giving replies", UINT32_MAX);
     slice_begin(n);
-    request_release_remote(n);
+    request_release_evaluated(n);
     slice_begin(n);
-    for (struct list *l = n->waiting.next; l != &n->waiting; l = next) {
+    for (struct list *l = n->clients_with_replies.next; l != &n->clients_with_replies; l = next) {
         next = l->next;
         if (slice_is_over(n)) { /* the list begins with this one next time */
-            list_remove(&n->waiting);
-            list_push(l, &n->waiting);
-            n->advanced = true;
+            list_remove(&n->clients_with_replies);
+            list_push(l, &n->clients_with_replies);
+            n->replies_ready = true;
             return;
         }
-        client_release(LIST_OF(l, struct client, waiting));
-        budget_look(n);
+        client_flush_replies(LIST_OF(l, struct client, waiting));
+        budget_refresh(n);
     }
 }
 
 /* What a group's turn wakes again waits for the next one. */
-static void groups_turn(struct node *n)
+static void groups_end_iteration(struct node *n)
 {
-    for (struct list *l; !log_gathers(n->log, n->now) && (l = list_pop(&n->gathering));)
-        group_enlist(LIST_OF(l, struct group, gathering));
-    struct group *g = n->awake, *next;
-    n->awake = NULL;
+    for (struct list *l; !wal_is_batching(n->wal, n->now) && (l = list_pop(&n->batching_groups));)
+        group_mark_ready(LIST_OF(l, struct group, batching));
+    struct group *g = n->ready_groups, *next;
+    n->ready_groups = NULL;
     slice_begin(n);
     for (; g && !n->dead; g = next) {
-        next = g->awake_next;
-        g->awake = false;
-        io_doing(n->io, "proposing", g->id);
+        next = g->ready_next;
+        g->ready = false;
+        io_set_activity(n->io, "proposing", g->id);
         if (g->signalled) request_retry_group(g);
-        group_turn(g);
+        group_end_iteration(g);
     }
 }
 
 /* One huge value should not keep its memory here for ever. */
 static void scratch_trim(struct node *n)
 {
-    struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects, &n->view.notices,
-                             &n->view.facts};
+    struct buf *scratch[] = {&n->scratch, &n->scratch2, &n->view.effects, &n->view.messages,
+                             &n->view.event_facts};
     for (size_t i = 0; i < sizeof scratch / sizeof *scratch; i++)
-        if (scratch[i]->capacity > SCRATCH_KEEP) buf_deinit(scratch[i]);
+        if (scratch[i]->capacity > SCRATCH_BYTES_MAX) buf_deinit(scratch[i]);
 }
 
-uint64_t node_turn(void *ctx, uint64_t now)
+uint64_t loop_iterate(void *ctx, uint64_t now)
 {
     struct node *n = ctx;
     if (n->dead) return UINT64_MAX;
-    if (n->stirred) alarm_set(&n->alarms, &n->look, n->looked_at + TICK);
-    node_begin(n);
+    if (n->had_event) timer_set(&n->timers, &n->tick_timer, n->ticked_at + TICK);
+    node_begin_event(n);
     n->now = now;
-    n->turn_commands = 0;
+    n->iteration_commands = 0;
 
-    peers_turn(n);
-    alarms_ring(&n->alarms, now, RINGS_MAX);
-    decrees_turn(n);
-    slice_turn(n);
-    bool more = jobs_turn(n);
+    peers_tick(n);
+    timer_heap_fire(&n->timers, now, TIMERS_PER_ITERATION_MAX);
+    cluster_config_end_iteration(n);
+    slice_run_waiters(n);
+    bool more = jobs_end_iteration(n);
     more |= expiry_turn(n);
-    groups_turn(n);
+    groups_end_iteration(n);
     if (n->dead) return UINT64_MAX;
-    log_turn(n->log);
-    if (n->advanced) release(n);
-    rooms_turn(n);
-    more |= post_turn(n);
+    wal_end_iteration(n->wal);
+    if (n->replies_ready) release_replies(n);
+    credit_grant_waiting(n);
+    more |= pubsub_end_iteration(n);
     peers_flush(n);
-    space_cache_turn(n->cache);
+    value_cache_end_iteration(n->cache);
     scratch_trim(n);
     trace_use(NULL);
 
     slice_begin(n); /* for what arrives */
-    n->turned_at = now;
-    n->stirred = false;
-    if (!n->state_at) node_look_at(n, 0);
-    uint64_t deadline = alarms_next(&n->alarms), log_at = log_deadline(n->log);
-    if (log_at < deadline) deadline = log_at;
-    if (n->node_max > 1 && n->heartbeat_at < deadline) deadline = n->heartbeat_at;
-    return n->advanced || n->awake || more || !list_empty(&n->slice.waiting) ? now : deadline;
+    n->last_iteration_at = now;
+    n->had_event = false;
+    if (!n->state_at) node_schedule_tick(n, 0);
+    uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
+    if (wal_at < deadline) deadline = wal_at;
+    if (n->node_id_max > 1 && n->heartbeat_at < deadline) deadline = n->heartbeat_at;
+    return n->replies_ready || n->ready_groups || more || !list_empty(&n->slice.clients_with_replies) ? now : deadline;
 }
 
 void node_check(struct node *n)
 {
-    seats_check(n);
+    groups_check(n);
     requests_check(n);
 }

@@ -6,10 +6,10 @@
 
 #include <stdint.h>
 
-uint64_t node_turn(void *ctx, uint64_t now);
+uint64_t loop_iterate(void *ctx, uint64_t now);
 
 /* What the alarms of a node and of a group ring. */
-void node_look(struct alarm *a);
-void group_look(struct alarm *a);
+void node_on_timer(struct timer *a);
+void group_on_timer(struct timer *a);
 
 #endif

@@ -27,14 +27,14 @@ static void default_u32(uint32_t *v, uint32_t value)
 
 static void config_defaults(struct node_config *c)
 {
-    default_u64(&c->log_segment_bytes, 64u << 20);
-    default_u64(&c->log_quota_bytes, 1u << 30);
-    if (!c->memory_bytes) c->memory_bytes = 64u << 20;
-    if (c->budget_bytes && c->memory_bytes > c->budget_bytes / (2 * MEMORY_FULL))
-        c->memory_bytes = (size_t)(c->budget_bytes / (2 * MEMORY_FULL));
+    default_u64(&c->wal_segment_bytes, 64u << 20);
+    default_u64(&c->wal_quota_bytes, 1u << 30);
+    if (!c->memtable_bytes) c->memtable_bytes = 64u << 20;
+    if (c->budget_bytes && c->memtable_bytes > c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR))
+        c->memtable_bytes = (size_t)(c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
     if (!c->cache_bytes) c->cache_bytes = 32u << 20;
-    default_u64(&c->read_ns, 2 * MS);
-    default_u64(&c->write_ns, 5 * c->read_ns);
+    default_u64(&c->inline_read_ns, 2 * MS);
+    default_u64(&c->inline_write_ns, 5 * c->inline_read_ns);
     default_u32(&c->lease_ms, 400);
     default_u32(&c->drift_ppm, 5000);
     default_u32(&c->heartbeat_ms, 50);
@@ -44,33 +44,33 @@ static void config_defaults(struct node_config *c)
     default_u32(&c->clients_max, 10000);
     default_u32(&c->clients_limit, 1000000);
     default_u32(&c->capacity, 100);
-    default_u32(&c->grace_ms, 300000);
+    default_u32(&c->dead_node_timeout_ms, 300000);
 }
 
 /* An entry is a batch and the last command's effects: both together fit a log segment. */
-static void entry_bounds(struct node *n)
+static void set_entry_limits(struct node *n)
 {
-    size_t segment = (size_t)n->config.log_segment_bytes;
+    size_t segment = (size_t)n->config.wal_segment_bytes;
     n->batch_max = segment / 8 < SHARD_BATCH_MAX ? segment / 8 : SHARD_BATCH_MAX;
     n->effects_max = segment / 4 * 3 < SHARD_EFFECTS_MAX ? segment / 4 * 3 : SHARD_EFFECTS_MAX;
 }
 
 /* ---- groups ---- */
 
-static void restore_record(void *ctx, const struct log_record *r)
+static void restore_record(void *ctx, const struct wal_record *r)
 {
     struct node *n = ctx;
-    if (r->group < n->group_count && r->type != LOG_BEAT) group_restore(n->group[r->group], r);
+    if (r->group < n->group_count && r->type != WAL_MARKER) group_restore(n->group[r->group], r);
 }
 
-static void log_is_synced(void *ctx, uint64_t log_lsn)
+static void on_wal_synced(void *ctx, uint64_t wal_lsn)
 {
     struct node *n = ctx;
-    node_begin(n);
+    node_begin_event(n);
     /* The marks of one group are in order, so the last one counts: gather it, then step each group
      * once. */
     struct group *touched = NULL;
-    while (n->mark_count && n->marks[n->mark_head].log_lsn <= log_lsn) {
+    while (n->mark_count && n->marks[n->mark_head].wal_lsn <= wal_lsn) {
         struct append_mark *m = &n->marks[n->mark_head];
         if (m->group && !m->group->synced_next) {
             m->group->synced_next =
@@ -89,69 +89,69 @@ static void log_is_synced(void *ctx, uint64_t log_lsn)
     }
 }
 
-static void log_is_broken(void *ctx, const char *why)
+static void on_wal_failed(void *ctx, const char *reason)
 {
-    node_fatal(ctx, "%s", why);
+    node_fatal(ctx, "%s", reason);
 }
 
 /* A witness has nothing to write elsewhere before it can let go of its log, so a short one will do.
  */
-static uint64_t log_quota(const struct node *n)
+static uint64_t wal_quota(const struct node *n)
 {
-    uint64_t quota = n->config.log_quota_bytes,
-             few = WITNESS_SEGMENTS * n->config.log_segment_bytes;
-    return n->identity.witness && quota > few ? few : quota;
+    uint64_t quota = n->config.wal_quota_bytes,
+             witness_quota = WITNESS_SEGMENTS * n->config.wal_segment_bytes;
+    return n->identity.witness && quota > witness_quota ? witness_quota : quota;
 }
 
 static bool open_state(struct node *n, char *error, size_t error_size)
 {
-    struct log_options options = {.segment_bytes = n->config.log_segment_bytes,
-                                  .quota_bytes = log_quota(n),
+    struct wal_options options = {.segment_bytes = n->config.wal_segment_bytes,
+                                  .quota_bytes = wal_quota(n),
                                   .spare_segments = 1,
                                   .counter_start = n->config.age.counters,
-                                  .synced = log_is_synced,
-                                  .fatal = log_is_broken,
+                                  .synced = on_wal_synced,
+                                  .fatal = on_wal_failed,
                                   .ctx = n};
     n->slot_group = mem_zalloc(SLOT_COUNT * sizeof *n->slot_group);
-    if (n->identity.node_count) ring_found(n);
+    if (n->identity.node_count) ring_bootstrap(n);
     if (!ring_load(n, error, error_size) || !replicas_open(n, error, error_size)) return false;
-    ring_route(n);
-    if (log_open(n->io, &options, restore_record, n, &n->log, error, error_size) != LOG_OPENED)
+    groups_update_routes(n);
+    if (wal_open(n->io, &options, restore_record, n, &n->wal, error, error_size) != WAL_OPENED)
         return false;
-    n->log_end = log_synced(n->log);
+    n->wal_end_at_open = wal_synced(n->wal);
     if (error_size && error[0]) node_log(n, LOG_LEVEL_WARN, "%s", error);
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->px) group_trust_log(n->group[i]);
+        if (n->group[i]->px) group_skip_wal_before_snapshot(n->group[i]);
     for (uint32_t i = 0; i < NODE_GROUPS_MAX;
          i++) /* of replicas that left, whose death was cut short */
-        if (log_has_group(n->log, i) && (i >= n->group_count || !n->group[i]->px))
-            log_drop_group(n->log, i);
+        if (wal_has_group(n->wal, i) && (i >= n->group_count || !n->group[i]->px))
+            wal_drop_group(n->wal, i);
     return true;
 }
 
 /* ---- life ---- */
 
 /* All that a room tells the rooms above it. */
-static const struct seat_hooks seat_hooks = {.map_row = ring_row_stored,
-                                             .born = replica_born,
-                                             .follows = merge_follow,
+static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
+                                             .split_applied = replica_on_split_child,
+                                             .can_apply = merge_before_apply,
                                              .member_left = transfer_stop,
                                              .log_needed = transfer_floor,
-                                             .wake = park_woken,
-                                             .txn_ended = request_call_off_locks,
-                                             .job_written = jobs_written,
-                                             .slots_changed = ring_route,
+                                             .wake = key_wait_wake,
+                                             .txn_ended = request_cancel_locks,
+                                             .job_written = jobs_mark_changed,
+                                             .slots_changed = groups_update_routes,
                                              .unreadable = node_scrub,
-                                             .look = group_look};
-static const struct call_hooks call_hooks = {.keeps = front_keeps,
-                                             .ends = block_free,
-                                             .abroad = txn_take_over,
-                                             .abandoned = block_is_abandoned};
-static const struct fleet_hooks fleet_hooks = {.job_frame = job_on_frame,
-                                               .post_frame = post_on_frame,
-                                               .peer_lost = post_peer_lost,
-                                               .report = status_report,
-                                               .users = auth_take_users};
+                                             .on_timer = group_on_timer};
+static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_reply,
+                                             .on_free = blocked_free,
+                                             .cross_group = txn_from_request,
+                                             .abandoned = blocked_is_abandoned};
+static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
+                                               .pubsub_frame = pubsub_on_frame,
+                                               .peer_lost = pubsub_peer_lost,
+                                               .fill_report = status_report,
+                                               .users_changed = auth_apply_users};
 
 static bool listen_on(struct node *n, const char *address, const struct io_handler *h,
                       struct io_listener **out, char *error, size_t error_size)
@@ -167,12 +167,12 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
 {
     struct node *n = mem_zalloc(sizeof *n);
     n->io = io;
-    n->seat = &seat_hooks;
-    n->call = &call_hooks;
-    n->fleet = &fleet_hooks;
+    n->replica_hooks = &replica_hooks;
+    n->router_hooks = &router_hooks;
+    n->cluster_hooks = &cluster_hooks;
     n->config = *config;
     config_defaults(&n->config);
-    entry_bounds(n);
+    set_entry_limits(n);
     n->client_id = n->request_id = n->txn_seq = n->slow_id = config->age.counters;
     n->state_round = (uint32_t)config->age.counters;
     snprintf(n->listen, sizeof n->listen, "%s", config->listen);
@@ -180,33 +180,33 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     snprintf(n->http, sizeof n->http, "%s", config->http ? config->http : "");
     snprintf(n->zone, sizeof n->zone, "%s", config->zone ? config->zone : "");
     list_init(&n->clients);
-    list_init(&n->waiting);
+    list_init(&n->clients_with_replies);
     list_init(&n->requests);
-    list_init(&n->resting);
+    list_init(&n->parked_requests);
     list_init(&n->spare_requests);
-    list_init(&n->remote);
-    list_init(&n->wants);
-    list_init(&n->memory.waiting[0]), list_init(&n->memory.waiting[1]);
-    list_init(&n->memory.locking);
+    list_init(&n->evaluated_requests);
+    list_init(&n->credit_waiters);
+    list_init(&n->memory.clients_with_replies[0]), list_init(&n->memory.clients_with_replies[1]);
+    list_init(&n->memory.waiting_with_locks);
     list_init(&n->learns);
-    list_init(&n->gathering);
-    list_init(&n->askers);
-    list_init(&n->door.visitors);
+    list_init(&n->batching_groups);
+    list_init(&n->join_requests);
+    list_init(&n->handshake.pending);
     list_init(&n->access.monitors);
-    list_init(&n->scrapers);
+    list_init(&n->http_clients);
     list_init(&n->traces);
     list_init(&n->txns);
-    list_init(&n->slice.waiting);
-    list_init(&n->cuts);
+    list_init(&n->slice.clients_with_replies);
+    list_init(&n->db_snapshots);
     jobs_init(n);
-    list_init(&n->opens);
-    list_init(&n->scans);
-    list_init(&n->decrees), list_init(&n->undumps);
-    n->look.ring = node_look;
-    n->deadlines.ring = request_deadlines;
+    list_init(&n->snapshot_opens);
+    list_init(&n->snapshot_scans);
+    list_init(&n->setting_changes), list_init(&n->restores);
+    n->tick_timer.fire = node_on_timer;
+    n->deadline_timer.fire = request_check_deadlines;
     view_init(&n->view);
     script_init(n);
-    locals_init(n);
+    local_handlers_init(n);
     tasks_init(n);
     scrub_init(n);
     expiry_init(n);
@@ -215,8 +215,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     n->slow_micros = 10000;
     n->slow_max = SLOW_ENTRIES;
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io));
-    n->begin_ms_max = SESSION_MS_MAX;
-    node_begin(n);
+    n->begin_timeout_ms_max = TXN_SESSION_TIMEOUT_MS_MAX;
+    node_begin_event(n);
     n->started_at = n->now;
     n->started_ms = n->wall_ms;
     return n;
@@ -228,15 +228,15 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     struct node *n = node_alloc(io, config);
     bool fresh;
 
-    n->cache = space_cache_new(n->config.cache_bytes);
+    n->cache = value_cache_new(n->config.cache_bytes);
     budget_set(n, n->config.budget_bytes);
     slice_begin(n);
     if (!auth_init(n, error, error_size)) goto fail;
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
-    post_init(n);
-    bool knows = n->identity.node && n->ring_there; /* else any node that it is told of does */
-    if (!knows && !join_start(n, error, error_size)) goto fail;
+    pubsub_init(n);
+    bool has_map = n->identity.node && n->ring_known; /* else any node that it is told of does */
+    if (!has_map && !join_start(n, error, error_size)) goto fail;
     const char *peer = config->bind_peer ? config->bind_peer : n->peer_address;
     const char *client = config->bind_client ? config->bind_client : n->listen;
     if (!listen_on(n, peer, &peer_in_handler, &n->peer_listener, error, error_size)) goto fail;
@@ -244,9 +244,9 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (!listen_on(n, config->bind_tls, &client_handler, &n->tls_listener, error, error_size) ||
         !listen_on(n, config->bind_http, &http_handler, &n->http_listener, error, error_size))
         goto fail;
-    if (knows) node_identified(n);
-    if (knows && n->identity.founded && !n->identity.past) node_take_part(n);
-    io->client = (struct io_client){node_turn, n};
+    if (has_map) node_on_id_assigned(n);
+    if (has_map && n->identity.bootstrapped && !n->identity.rolled_back) node_start_participating(n);
+    io->client = (struct io_client){loop_iterate, n};
     n->started = true;
     return n;
 fail:
@@ -257,9 +257,9 @@ fail:
 void node_free(struct node *n)
 {
     if (!n) return;
-    usage_deinit(n);
-    settings_deinit(n);
-    mem_free(n->locals);
+    command_stats_deinit(n);
+    config_deinit(n);
+    mem_free(n->server_commands);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
     n->dead = true;
     n->io->client = (struct io_client){0};
@@ -269,48 +269,48 @@ void node_free(struct node *n)
     if (n->peer_listener) io_unlisten(n->io, n->peer_listener);
     while (!list_empty(&n->clients)) {
         struct client *c = LIST_OF(n->clients.next, struct client, link);
-        client_hang_up(c, false);
+        client_disconnect(c, false);
     }
     map_deinit(&n->clients_by_id);
     txn_free_all(n);
-    cuts_free_all(n);
-    opens_free(n);
-    undumps_free(n);
+    db_snapshot_creations_free(n);
+    snapshot_opens_free(n);
+    restore_free_all(n);
     tasks_free(n);
-    snapshots_free(n);
+    snapshot_scans_free(n);
     request_free_all(n);
-    job_calls_free(n);
+    job_commands_free(n);
     jobs_free(n);
-    post_free(n);
-    past_free(n);
-    door_free(n);
+    pubsub_free(n);
+    rollback_free(n);
+    handshake_free(n);
     join_free(n);
-    join_free_askers(n);
+    join_free_requests(n);
     peers_free(n);
-    if (n->log && n->started)
-        log_abandon(n->log);
-    else if (n->log)
-        log_free(n->log);
+    if (n->wal && n->started)
+        wal_abandon(n->wal);
+    else if (n->wal)
+        wal_free(n->wal);
     group_free_learns(n);
     for (uint32_t i = 0; i < n->group_count; i++) {
         transfer_end(n->group[i]);
-        replica_forget_birth(n->group[i]);
+        replica_free_creation(n->group[i]);
         group_free(n->group[i]);
     }
     mem_free(n->group);
-    driver_free(n);
-    txn_forget_free(n);
+    placement_driver_free(n);
+    txn_gc_free(n);
     ring_free(n);
     mem_free(n->slot_group);
     mem_free(n->marks);
-    space_cache_free(n->cache);
+    value_cache_free(n->cache);
     view_deinit(&n->view);
     script_deinit(n);
     scrub_free(n);
     expiry_free(n);
     shadows_free(n);
     auth_deinit(n);
-    alarms_deinit(&n->alarms);
+    timer_heap_deinit(&n->timers);
     buf_deinit(&n->scratch);
     buf_deinit(&n->scratch2);
     trace_use(NULL);
@@ -319,15 +319,15 @@ void node_free(struct node *n)
 
 bool node_wants_stop(const struct node *n)
 {
-    return n->shutdown_asked || n->restart_asked;
+    return n->shutdown_requested || n->restart_requested;
 }
 
 bool node_wants_restart(const struct node *n)
 {
-    return n->restart_asked && !n->shutdown_asked;
+    return n->restart_requested && !n->shutdown_requested;
 }
 
-struct node_outside *node_outside(struct node *n)
+struct node_host_info *node_host_info(struct node *n)
 {
-    return &n->outside;
+    return &n->host_info;
 }

@@ -23,7 +23,7 @@ static uint16_t get_u16(const uint8_t *p)
     return (uint16_t)(p[0] | (unsigned)p[1] << 8);
 }
 
-static bool config_sound(const struct paxos_config *c)
+static bool config_valid(const struct paxos_config *c)
 {
     bool voter = false;
     for (int i = 0; i < c->count; i++) {
@@ -47,7 +47,7 @@ bool paxos_config_decode(struct bytes in, struct paxos_config *out)
         const uint8_t *p = in.data + CONFIG_HEAD + CONFIG_MEMBER * i;
         c.member[i] = (struct paxos_member){get_u16(p), get_u16(p + 2), p[4]};
     }
-    if (!config_sound(&c)) return false;
+    if (!config_valid(&c)) return false;
     *out = c;
     return true;
 }
@@ -82,7 +82,7 @@ uint16_t paxos_node_of(const struct paxos *px, uint16_t replica)
 /* The node whose lease a promise to `replica` may have to respect. One that is no voter of my
  * configuration has none: if it led, it stepped down before that configuration was known to be
  * chosen; if it leads under a younger one, I claimed no support for it (P17). */
-uint16_t paxos_holder(const struct paxos *px, uint16_t replica)
+uint16_t paxos_lease_holder(const struct paxos *px, uint16_t replica)
 {
     int i = paxos_member_of(px, replica);
     if (i < 0 || px->opt.config.member[i].role != PAXOS_VOTER) return 0;
@@ -93,8 +93,8 @@ uint16_t paxos_holder(const struct paxos *px, uint16_t replica)
  * nobody's mark (P17). */
 uint64_t paxos_mark_for(const struct paxos *px, uint16_t replica)
 {
-    uint16_t node = paxos_holder(px, replica);
-    return node || MUTANT(MUTANT_STRANGER_MARK) ? lease_mark(px->opt.leases, node) : 0;
+    uint16_t node = paxos_lease_holder(px, replica);
+    return node || MUTANT(MUTANT_NON_MEMBER_MARK) ? lease_mark(px->opt.leases, node) : 0;
 }
 
 bool paxos_is_voter(const struct paxos *px)
@@ -108,7 +108,7 @@ static bool votes(const struct paxos_member *m)
 }
 
 /* Does member i's vote count? */
-bool paxos_votes(const struct paxos *px, int i)
+bool paxos_member_votes(const struct paxos *px, int i)
 {
     return votes(&px->opt.config.member[i]);
 }
@@ -134,14 +134,14 @@ uint32_t paxos_quorum_accept(const struct paxos_config *c)
     return MUTANT(MUTANT_MAJORITY_MINUS_ONE) && quorum > 1 ? quorum - 1 : quorum;
 }
 
-uint32_t paxos_count(const struct paxos *px, uint8_t members)
+uint32_t paxos_count_votes(const struct paxos *px, uint8_t members)
 {
     uint32_t count = 0;
-    for (int i = 0; i < px->opt.config.count; i++) count += members >> i & 1 && paxos_votes(px, i);
+    for (int i = 0; i < px->opt.config.count; i++) count += members >> i & 1 && paxos_member_votes(px, i);
     return count;
 }
 
-uint64_t paxos_reached(const struct paxos_config *c, const uint64_t *value, uint32_t quorum)
+uint64_t paxos_quorum_value(const struct paxos_config *c, const uint64_t *value, uint32_t quorum)
 {
     uint64_t best = 0;
     for (int i = 0; i < c->count; i++) {
@@ -153,11 +153,11 @@ uint64_t paxos_reached(const struct paxos_config *c, const uint64_t *value, uint
 }
 
 /* Is mine the only vote? */
-bool paxos_alone(const struct paxos *px)
+bool paxos_is_sole_voter(const struct paxos *px)
 {
     if (!paxos_is_voter(px)) return false;
     for (int i = 0; i < px->opt.config.count; i++)
-        if (i != px->self && paxos_votes(px, i)) return false;
+        if (i != px->self && paxos_member_votes(px, i)) return false;
     return true;
 }
 
@@ -182,12 +182,12 @@ bool config_follows(const struct paxos *px, const struct paxos_entry *e)
     const struct paxos_id *id = &px->opt.config_id;
     if (e->kind != PAXOS_CONFIG || e->position <= id->position) return false;
     if (MUTANT(MUTANT_CONFIG_BASE_IGNORED)) return true;
-    return e->base.position == id->position && e->base.born == id->born;
+    return e->base.position == id->position && e->base.origin == id->origin;
 }
 
 /* What the leader knows of a member stays with its replica id; of a new one it knows nothing, its
  * lease mark least of all (P17). */
-static void peers_remap(struct turn *t, const struct paxos_config *from)
+static void peers_remap(struct step_ctx *t, const struct paxos_config *from)
 {
     struct paxos *px = t->px;
     uint64_t wait = px->opt.election_timeout_ns / 8;
@@ -205,20 +205,20 @@ static void peers_remap(struct turn *t, const struct paxos_config *from)
 }
 
 /* Those who leave hear of it once from the leader; nobody will speak to them again. */
-static void tell_leavers(struct turn *t, const struct paxos_config *from)
+static void notify_removed_members(struct step_ctx *t, const struct paxos_config *from)
 {
     struct paxos *px = t->px;
     for (int i = 0; i < from->count; i++)
         if (from->member[i].replica != px->opt.replica &&
             paxos_member_of(px, from->member[i].replica) < 0)
-            turn_send(t, from->member[i].replica, 0,
+            paxos_send(t, from->member[i].replica, 0,
                       (struct paxos_message){
                           .type = PAXOS_COMMIT, .ballot = px->ballot, .chosen = px->chosen});
 }
 
 /* From here on `next`, set by entry `id`, is the configuration. What follows from it for the role
  * is for config_settle, or leader_advance, to say. */
-void config_switch(struct turn *t, const struct paxos_config *next, struct paxos_id id)
+void config_switch(struct step_ctx *t, const struct paxos_config *next, struct paxos_id id)
 {
     struct paxos *px = t->px;
     ASSERT(id.position > px->opt.config_id.position);
@@ -228,32 +228,32 @@ void config_switch(struct turn *t, const struct paxos_config *next, struct paxos
     px->opt.config_id = id;
     px->self = (int8_t)paxos_member_of(px, px->opt.replica);
     px->votes = px->confirms = 0;
-    px->switched = true;
+    px->config_switched = true;
     px->remind_at = 0;
     px->remind_wait = paxos_is_voter(px) ? 0 : px->opt.election_timeout_ns / 4;
     peers_remap(t, &from);
-    if (px->role == PAXOS_LEADER) tell_leavers(t, &from);
+    if (px->role == PAXOS_LEADER) notify_removed_members(t, &from);
 }
 
 /* After a step in which the configuration changed under a replica that does not lead. */
-void config_settle(struct turn *t)
+void config_update_role(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    if (!px->switched) return;
+    if (!px->config_switched) return;
     ASSERT(px->role != PAXOS_LEADER);
 
-    px->switched = false;
+    px->config_switched = false;
     if (px->role != PAXOS_FOLLOWER) election_step_down(t, px->role == PAXOS_CANDIDATE);
-    bool leads = paxos_holder(px, px->leader) != 0;
+    bool leads = paxos_lease_holder(px, px->leader) != 0;
     /* A leader that I do not know, while I know that I lack something, may be of a configuration
      * still to come. */
-    if (!leads && (px->leader == 0 || px->heard <= px->chosen)) election_restart(t);
+    if (!leads && (px->leader == 0 || px->known_chosen <= px->chosen)) election_restart(t);
     if (px->remind_wait) config_remind(t, px->remind_wait);
 }
 
 /* ---- reminding (P18) ---- */
 
-void config_remind(struct turn *t, uint64_t wait)
+void config_remind(struct step_ctx *t, uint64_t wait)
 {
     t->px->remind_wait = wait;
     t->px->remind_at = t->now + wait;
@@ -261,7 +261,7 @@ void config_remind(struct turn *t, uint64_t wait)
 
 /* A word from one who can campaign in the configuration, and has what it takes: no reminder needed.
  * A member hears of it when somebody leads; until then the one that asked may yet be lost. */
-void config_heard(struct turn *t, const struct paxos_message *m)
+void config_on_message(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
     int i = paxos_member_of(px, m->from);
@@ -277,7 +277,7 @@ void config_heard(struct turn *t, const struct paxos_message *m)
 /* The new voters may not know that they are: whoever chose the entry that says so may have told
  * nobody else and stopped. So those that know, and cannot lead themselves, remind them, ever less
  * often, until one shows that it knows. Where somebody leads that is at once. */
-void config_tick(struct turn *t)
+void config_tick(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     if (!px->remind_at || t->now < px->remind_at) return;
@@ -288,7 +288,7 @@ void config_tick(struct turn *t)
         const struct paxos_member *m = &px->opt.config.member[i];
         if (i == px->self || m->role != PAXOS_VOTER) continue;
         if (lease_suspects(px->opt.leases, m->node, timeout, px->leader_since, t->now)) continue;
-        turn_send(t, m->replica, 0,
+        paxos_send(t, m->replica, 0,
                   (struct paxos_message){
                       .type = PAXOS_LEARN, .position = px->chosen, .chosen = px->chosen});
     }

@@ -29,7 +29,7 @@ void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint
     t->drift_ppm = drift_ppm;
     /* Grants are volatile: whom this node granted what before it stopped, it does not know, so it
      * behaves as if it had granted everything to everybody just now (L4). */
-    if (!fresh && !MUTANT(MUTANT_NO_RESTART_WAIT)) t->silent_until = now + duration_ns;
+    if (!fresh && !MUTANT(MUTANT_NO_RESTART_WAIT)) t->no_promise_until = now + duration_ns;
 }
 
 struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t now)
@@ -48,7 +48,7 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
 
 /* The peer granted `duration` of its clock from the heartbeat's receipt, which is after t_send;
  * over that time our clock may have run faster than its by the drift of both (L2). */
-void lease_on_answer(struct lease_table *t, uint16_t peer, const struct lease_answer *a,
+void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a,
                      uint64_t now)
 {
     if (peer >= LEASE_NODES_MAX || peer == t->self) return; /* hostile */
@@ -62,7 +62,7 @@ void lease_on_answer(struct lease_table *t, uint16_t peer, const struct lease_an
     uint64_t slack = MUTANT(MUTANT_LEASE_NO_DRIFT) ? 0 : t->duration / 1000000 * 2 * t->drift_ppm;
     uint64_t from = MUTANT(MUTANT_LEASE_FROM_RECEIPT) ? now : a->t_send;
     uint64_t until = from + t->duration - slack;
-    p->answered_at = now;
+    p->replied_at = now;
     /* Answers may overtake each other. The later end wins; with equal ends the later mark does. */
     if (until > p->supported_until ||
         (until == p->supported_until && a->mark > p->supported_mark)) {
@@ -79,48 +79,48 @@ uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint6
     return p->supported_until;
 }
 
-struct lease_answer lease_on_heartbeat(struct lease_table *t, uint16_t peer,
+struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
                                        const struct lease_heartbeat *hb, uint64_t now)
 {
-    if (peer >= LEASE_NODES_MAX || peer == t->self) return (struct lease_answer){0};
+    if (peer >= LEASE_NODES_MAX || peer == t->self) return (struct lease_reply){0};
     struct lease_peer *p = &t->peer[peer];
 
     /* A left-over of an incarnation that has ended earns no grant; support for an old incarnation
      * ends when it runs out, never earlier, so granted_until only rises. */
-    if (hb->incarnation < p->incarnation) return (struct lease_answer){0};
+    if (hb->incarnation < p->incarnation) return (struct lease_reply){0};
     p->incarnation = hb->incarnation;
-    p->heard_at = now;
+    p->heartbeat_at = now;
     if (now + t->duration > p->granted_until) p->granted_until = now + t->duration;
-    return (struct lease_answer){.incarnation = t->incarnation,
+    return (struct lease_reply){.incarnation = t->incarnation,
                                  .seq = hb->seq,
                                  .t_send = hb->t_send,
-                                 .mark = tagged(t->incarnation, p->lost)};
+                                 .mark = tagged(t->incarnation, p->groups_taken)};
 }
 
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now)
 {
-    if (now < t->silent_until) return false;
+    if (now < t->no_promise_until) return false;
     if (holder == 0 || holder == t->self || holder >= LEASE_NODES_MAX) return true;
     return MUTANT(MUTANT_GRANT_IGNORED) || now >= t->peer[holder].granted_until;
 }
 
-void lease_lost(struct lease_table *t, uint16_t holder)
+void lease_note_group_taken(struct lease_table *t, uint16_t holder)
 {
     if (holder == 0 || holder == t->self || holder >= LEASE_NODES_MAX) return;
-    t->peer[holder].lost += 1;
+    t->peer[holder].groups_taken += 1;
 }
 
 uint64_t lease_mark(const struct lease_table *t, uint16_t peer)
 {
     if (peer >= LEASE_NODES_MAX) return 0;
-    return tagged(t->incarnation, t->peer[peer].lost);
+    return tagged(t->incarnation, t->peer[peer].groups_taken);
 }
 
 bool lease_suspects(const struct lease_table *t, uint16_t peer, uint64_t timeout, uint64_t since,
                     uint64_t now)
 {
     if (peer == t->self || peer >= LEASE_NODES_MAX) return false;
-    uint64_t heard = t->peer[peer].heard_at;
-    if (heard == 0) heard = since;
-    return now > heard && now - heard > timeout;
+    uint64_t last_at = t->peer[peer].heartbeat_at;
+    if (last_at == 0) last_at = since;
+    return now > last_at && now - last_at > timeout;
 }

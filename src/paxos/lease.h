@@ -23,15 +23,15 @@
 
 struct lease_peer {
     /* as a receiver of its heartbeats */
-    uint64_t heard_at;      /* when its last heartbeat came; 0: never */
+    uint64_t heartbeat_at;      /* when its last heartbeat came; 0: never */
     uint64_t granted_until; /* my promise to it */
-    uint32_t lost;          /* groups promised away from it; wraps (docs/reference/limits.md) */
+    uint32_t groups_taken;          /* groups promised away from it; wraps (docs/reference/limits.md) */
     uint64_t incarnation;   /* its */
     /* as a sender of heartbeats to it */
     uint64_t seq;             /* last sent: the incarnation's tag, then a 32-bit count that wraps */
     uint64_t supported_until; /* by it, as of the best answer with `supported_mark` */
     uint64_t supported_mark;
-    uint64_t answered_at; /* when its last answer came */
+    uint64_t replied_at; /* when its last answer came */
 };
 
 struct lease_table {
@@ -39,7 +39,7 @@ struct lease_table {
     uint64_t incarnation;  /* rises at every start of this node; never 0 */
     uint64_t duration;     /* L, ns */
     uint32_t drift_ppm;    /* epsilon: 5000 is 0.5 % */
-    uint64_t silent_until; /* after a restart: no promise before */
+    uint64_t no_promise_until; /* after a restart: no promise before */
     bool released;         /* reserved: this node sends no heartbeats (disk or reactor stuck) */
     struct lease_peer peer[LEASE_NODES_MAX];
 };
@@ -47,7 +47,7 @@ struct lease_table {
 struct lease_heartbeat {
     uint64_t incarnation, seq, t_send;
 };
-struct lease_answer {
+struct lease_reply {
     uint64_t incarnation, seq, t_send; /* incarnation: the answerer's; seq and t_send: echoed */
     uint64_t mark;
 };
@@ -59,20 +59,20 @@ void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint
 
 /* Sender. */
 struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t now);
-void lease_on_answer(struct lease_table *t, uint16_t peer, const struct lease_answer *a,
+void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a,
                      uint64_t now);
 /* Until when `peer` supports me in a group for which it last sent `mark`; 0: not known to. */
 uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint64_t mark);
 
 /* Receiver. */
-struct lease_answer lease_on_heartbeat(struct lease_table *t, uint16_t peer,
+struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
                                        const struct lease_heartbeat *hb, uint64_t now);
 /* May I promise a group, now led (as far as I promised) by node `holder`, to somebody else? holder
  * == self or 0: only the restart wait counts. */
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now);
 /* I promised a group away from `holder`. Call after lease_allows said yes (or the holder released
  * it). */
-void lease_lost(struct lease_table *t, uint16_t holder);
+void lease_note_group_taken(struct lease_table *t, uint16_t holder);
 uint64_t lease_mark(const struct lease_table *t, uint16_t peer);
 /* Has `peer` been silent for longer than `timeout`? Never heard: counted from `since`. */
 bool lease_suspects(const struct lease_table *t, uint16_t peer, uint64_t timeout, uint64_t since,

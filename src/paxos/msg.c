@@ -14,9 +14,9 @@ static void entry_encode(const struct paxos_entry *e, struct buf *out)
 {
     buf_varint(out, e->position);
     buf_varint(out, e->ballot);
-    buf_varint(out, e->born);
+    buf_varint(out, e->origin);
     buf_varint(out, e->base.position);
-    buf_varint(out, e->base.born);
+    buf_varint(out, e->base.origin);
     buf_u64(out, e->hash);
     buf_u8(out, e->kind);
     buf_varint(out, e->size);
@@ -45,9 +45,9 @@ static bool entry_decode(struct reader *r, struct paxos_entry *e)
     *e = (struct paxos_entry){0};
     e->position = reader_varint(r);
     e->ballot = reader_varint(r);
-    e->born = reader_varint(r);
+    e->origin = reader_varint(r);
     e->base.position = reader_varint(r);
-    e->base.born = reader_varint(r);
+    e->base.origin = reader_varint(r);
     e->hash = reader_u64(r);
     e->kind = reader_u8(r);
     e->size = (uint32_t)reader_bounded(r, UINT32_MAX);
@@ -77,7 +77,7 @@ bool paxos_message_decode(struct bytes in, struct paxos_message *m, struct paxos
     for (uint64_t i = 0; i < count; i++)
         if (!entry_decode(&r, &entries[i])) return false;
     for (uint64_t i = 0; i < count; i++) values[i] = reader_take(&r, entries[i].size);
-    if (r.bad || reader_left(&r)) return false;
+    if (r.bad || reader_remaining(&r)) return false;
     read.entry_count = (uint32_t)count;
     read.entries = entries;
     *m = read;

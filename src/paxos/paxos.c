@@ -11,40 +11,40 @@
 
 /* ---- what every part uses ---- */
 
-void turn_emit(struct turn *t, struct paxos_effect fx)
+void paxos_emit(struct step_ctx *t, struct paxos_effect fx)
 {
     t->sink->emit(t->sink->ctx, &fx);
 }
 
-void turn_send(struct turn *t, uint16_t to, uint64_t after_lsn, struct paxos_message m)
+void paxos_send(struct step_ctx *t, uint16_t to, uint64_t after_lsn, struct paxos_message m)
 {
     ASSERT(to != t->px->opt.replica && to != 0);
     m.from = t->px->opt.replica;
     m.to = to;
     m.config = t->px->opt.config_id.position;
     if (MUTANT(MUTANT_SKIP_SYNC_WAIT)) after_lsn = 0;
-    turn_emit(t, (struct paxos_effect){
+    paxos_emit(t, (struct paxos_effect){
                      .type = PAXOS_FX_SEND, .to = to, .after_lsn = after_lsn, .message = &m});
 }
 
 /* In [0, bound]. Each use draws on from the event's bits, so that two uses in one step differ. */
-uint64_t turn_random(struct turn *t, uint64_t bound)
+uint64_t paxos_random(struct step_ctx *t, uint64_t bound)
 {
     t->random = hash_mix(t->random + 0x9e3779b97f4a7c15u);
     return t->random % (bound + 1);
 }
 
-void turn_append_promise(struct turn *t, paxos_ballot ballot)
+void paxos_append_promise(struct step_ctx *t, paxos_ballot ballot)
 {
     struct paxos *px = t->px;
     ASSERT(ballot > px->promised);
     px->promised = ballot;
-    if (px->seen < ballot) px->seen = ballot;
-    turn_emit(t, (struct paxos_effect){
+    if (px->highest_seen < ballot) px->highest_seen = ballot;
+    paxos_emit(t, (struct paxos_effect){
                      .type = PAXOS_FX_APPEND_PROMISE, .lsn = ++px->lsn, .promised = ballot});
 }
 
-uint64_t paxos_after(const struct paxos *px)
+uint64_t paxos_reply_lsn(const struct paxos *px)
 {
     return px->lsn > px->synced ? px->lsn : 0;
 }
@@ -56,32 +56,32 @@ size_t paxos_size(void)
     return sizeof(struct paxos);
 }
 
-size_t paxos_slot_size(void)
+size_t paxos_cell_size(void)
 {
-    return sizeof(struct paxos_slot);
+    return sizeof(struct paxos_cell);
 }
 
-void paxos_init(struct paxos *px, const struct paxos_options *options, struct paxos_slot *ring,
+void paxos_init(struct paxos *px, const struct paxos_options *options, struct paxos_cell *window,
                 uint32_t capacity)
 {
     ASSERT(options->config.count >= 1 && options->config.count <= PAXOS_MEMBERS_MAX);
-    ASSERT(options->window_entries >= 1 && options->window_entries <= PAXOS_WINDOW_MAX);
+    ASSERT(options->inflight_entries_max >= 1 && options->inflight_entries_max <= PAXOS_INFLIGHT_MAX);
     ASSERT(options->leases && options->election_timeout_ns >= 16);
     ASSERT(capacity >= 1 && (capacity & (capacity - 1)) == 0);
 
     memset(px, 0, sizeof *px);
-    memset(ring, 0, capacity * sizeof *ring);
+    memset(window, 0, capacity * sizeof *window);
     px->opt = *options;
-    px->ring = ring;
+    px->window = window;
     px->capacity = capacity;
     px->campaign_at = UINT64_MAX;
     px->self = (int8_t)paxos_member_of(px, options->replica);
-    px->heard = options->config_id.position; /* it was chosen, and all below it */
+    px->known_chosen = options->config_id.position; /* it was chosen, and all below it */
 }
 
-uint32_t paxos_ring_max(const struct paxos_options *options)
+uint32_t paxos_window_max(const struct paxos_options *options)
 {
-    uint32_t need = 2 * options->window_entries + 8, capacity = 8;
+    uint32_t need = 2 * options->inflight_entries_max + 8, capacity = 8;
     while (capacity < need) capacity *= 2;
     return capacity;
 }
@@ -93,7 +93,7 @@ static uint32_t capacity_for(const struct paxos *px, uint64_t top, uint32_t max)
     return capacity;
 }
 
-uint32_t paxos_ring_wanted(const struct paxos *px, const struct paxos_event *ev)
+uint32_t paxos_window_needed(const struct paxos *px, const struct paxos_event *ev)
 {
     uint64_t top = px->last + 1; /* a proposal, or the barrier of a leadership that begins */
     if (ev && ev->type == PAXOS_EV_MESSAGE) {
@@ -101,34 +101,34 @@ uint32_t paxos_ring_wanted(const struct paxos *px, const struct paxos_event *ev)
         uint64_t base = m->type == PAXOS_ACCEPT && m->chosen > px->chosen ? m->chosen : px->chosen;
         for (uint32_t i = 0; i < m->entry_count && m->type != PAXOS_LEARN; i++) {
             uint64_t p = m->entries[i].position + 1;
-            if (p > top && p <= base + px->opt.window_entries + 4) top = p;
+            if (p > top && p <= base + px->opt.inflight_entries_max + 4) top = p;
         }
     }
-    return capacity_for(px, top, paxos_ring_max(&px->opt));
+    return capacity_for(px, top, paxos_window_max(&px->opt));
 }
 
-uint32_t paxos_ring_least(const struct paxos *px)
+uint32_t paxos_window_min(const struct paxos *px)
 {
     uint32_t capacity = 1;
     for (uint32_t i = 1; i <= px->capacity; i++) {
-        const struct paxos_slot *s = ring_at(px, px->floor + i);
+        const struct paxos_cell *s = log_window_at(px, px->floor + i);
         while ((s->entry.position || s->pending.position) && capacity < i) capacity *= 2;
     }
     return capacity;
 }
 
-struct paxos_slot *paxos_ring_replace(struct paxos *px, struct paxos_slot *ring, uint32_t capacity)
+struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *window, uint32_t capacity)
 {
-    ASSERT(capacity >= paxos_ring_least(px) && (capacity & (capacity - 1)) == 0);
-    struct paxos_slot *old = px->ring;
+    ASSERT(capacity >= paxos_window_min(px) && (capacity & (capacity - 1)) == 0);
+    struct paxos_cell *old = px->window;
     uint32_t both = capacity < px->capacity ? capacity : px->capacity;
 
-    memset(ring, 0, capacity * sizeof *ring);
+    memset(window, 0, capacity * sizeof *window);
     for (uint32_t i = 1; i <= both; i++) {
         uint64_t p = px->floor + i;
-        ring[p & (capacity - 1)] = old[p & (px->capacity - 1)];
+        window[p & (capacity - 1)] = old[p & (px->capacity - 1)];
     }
-    px->ring = ring;
+    px->window = window;
     px->capacity = capacity;
     return old;
 }
@@ -139,8 +139,8 @@ void paxos_restore_applied(struct paxos *px, uint64_t position, struct paxos_id 
 {
     ASSERT(!px->started && px->last == 0);
     ASSERT(last_valid.position <= position);
-    px->floor = px->chosen = px->streamed = px->last = px->hint = position;
-    if (px->heard < position) px->heard = position;
+    px->floor = px->chosen = px->streamed = px->last = px->chosen_hint = position;
+    if (px->known_chosen < position) px->known_chosen = position;
     px->last_valid = last_valid;
 }
 
@@ -154,18 +154,18 @@ void paxos_restore_promise(struct paxos *px, paxos_ballot promised)
         px->ballot = promised;
 }
 
-static void restore_emit(struct turn *t)
+static void restore_emit(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    while (!px->installing && px->chosen < px->hint && px->chosen < px->last &&
-           ring_entry(px, px->chosen + 1))
-        ring_choose(t);
+    while (!px->installing && px->chosen < px->chosen_hint && px->chosen < px->last &&
+           log_window_entry(px, px->chosen + 1))
+        log_window_choose(t);
 }
 
-uint32_t paxos_restore_ring_wanted(const struct paxos *px, uint64_t position)
+uint32_t paxos_restore_window_needed(const struct paxos *px, uint64_t position)
 {
     uint64_t floor = px->chosen; /* what may be emitted makes room */
-    while (!px->installing && floor < px->hint && floor < px->last && ring_entry(px, floor + 1))
+    while (!px->installing && floor < px->chosen_hint && floor < px->last && log_window_entry(px, floor + 1))
         floor++;
     /* Where the log brings young entries before old ones, more than paxos_ring_max may have to wait
      * for the old. */
@@ -177,24 +177,24 @@ void paxos_restore_entry(struct paxos *px, const struct paxos_entry *entry,
                          const struct paxos_sink *sink)
 {
     struct paxos_config c;
-    ASSERT(!px->started && entry_plausible(entry));
+    ASSERT(!px->started && entry_well_formed(entry));
     ASSERT(entry->kind != PAXOS_CONFIG || config_read(px, entry, &c));
-    struct turn t = {px, sink, 0, 0};
+    struct step_ctx t = {px, sink, 0, 0};
     /* To have accepted at a ballot was to promise it (P2). */
     paxos_restore_promise(px, entry->ballot);
     if (entry->position - px->floor > px->capacity && entry->position > px->floor) restore_emit(&t);
     if (entry->position <= px->chosen) {
-        ring_release(&t, entry->value);
+        log_window_release(&t, entry->value);
         return;
     }
     /* A log may move old entries behind younger ones, so a hole may be filled later; by the start
      * it is (paxos_start). */
     ASSERT(entry->position - px->floor <= px->capacity);
 
-    struct paxos_slot *s = ring_at(px, entry->position);
+    struct paxos_cell *s = log_window_at(px, entry->position);
     if (s->entry.position) {
         px->inflight_bytes -= s->entry.size;
-        ring_release(&t, s->entry.value);
+        log_window_release(&t, s->entry.value);
     }
     s->entry = *entry;
     s->lsn = 0;
@@ -205,13 +205,13 @@ void paxos_restore_entry(struct paxos *px, const struct paxos_entry *entry,
 void paxos_restore_chosen(struct paxos *px, uint64_t chosen)
 {
     ASSERT(!px->started);
-    if (chosen > px->hint) px->hint = chosen;
+    if (chosen > px->chosen_hint) px->chosen_hint = chosen;
 }
 
 void paxos_restore_emit(struct paxos *px, const struct paxos_sink *sink)
 {
     ASSERT(!px->started);
-    struct turn t = {px, sink, 0, 0};
+    struct step_ctx t = {px, sink, 0, 0};
     restore_emit(&t);
 }
 
@@ -222,7 +222,7 @@ void paxos_restore_installing(struct paxos *px)
 }
 
 /* When to campaign, of one that was just started and may. */
-static uint64_t first_campaign(struct turn *t)
+static uint64_t first_campaign(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     uint64_t timeout = px->opt.election_timeout_ns, rank = px->self < 0 ? 0 : (uint64_t)px->self;
@@ -231,33 +231,33 @@ static uint64_t first_campaign(struct turn *t)
          * election timeout. */
         bool first = px->opt.preferred ? px->opt.preferred == px->opt.replica : rank == 0;
         return t->now + (first ? 0 : timeout / 4 + rank * timeout / 8) +
-               turn_random(t, timeout / 32);
+               paxos_random(t, timeout / 32);
     }
     /* My own last promise was to myself: nobody I know of leads, and no lease but mine is in the
      * way. */
     if (paxos_ballot_replica(px->promised) == px->opt.replica)
-        return t->now + turn_random(t, timeout / 8);
-    return t->now + timeout + turn_random(t, timeout);
+        return t->now + paxos_random(t, timeout / 8);
+    return t->now + timeout + paxos_random(t, timeout);
 }
 
 void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_base,
                  const struct paxos_sink *sink)
 {
     ASSERT(!px->started);
-    struct turn t = {px, sink, now, random};
+    struct step_ctx t = {px, sink, now, random};
     restore_emit(&t);
     /* Entries were accepted without holes, so a hole here is a log that lost records: not ours to
      * paper over. */
-    for (uint64_t p = px->chosen + 1; p <= px->last; p++) ASSERT(ring_entry(px, p));
+    for (uint64_t p = px->chosen + 1; p <= px->last; p++) ASSERT(log_window_entry(px, p));
     px->started = true;
     px->lsn = px->synced = lsn_base;
-    px->hint = px->chosen;
-    px->seen = px->promised;
+    px->chosen_hint = px->chosen;
+    px->highest_seen = px->promised;
     px->leader_since = px->busy_at = now;
 
-    px->switched = false;
+    px->config_switched = false;
     if (!paxos_is_voter(px)) config_remind(&t, px->opt.election_timeout_ns);
-    if (paxos_alone(px) && paxos_may_lead(px))
+    if (paxos_is_sole_voter(px) && paxos_may_lead(px))
         election_prepare(&t); /* nobody else to ask */
     else
         px->campaign_at = first_campaign(&t);
@@ -266,7 +266,7 @@ void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_b
 
 void paxos_install_begin(struct paxos *px, const struct paxos_sink *sink)
 {
-    struct turn t = {px, sink, 0, 0};
+    struct step_ctx t = {px, sink, 0, 0};
     ASSERT(px->started);
     if (px->role == PAXOS_LEADER) return;
     px->installing = true;
@@ -276,35 +276,35 @@ void paxos_install_begin(struct paxos *px, const struct paxos_sink *sink)
 }
 
 /* All up to `position` is in the state now. */
-static void jump(struct turn *t, uint64_t position, struct paxos_id last_valid)
+static void skip_to(struct step_ctx *t, uint64_t position, struct paxos_id last_valid)
 {
     struct paxos *px = t->px;
     for (uint32_t i = 0; i < px->capacity; i++) {
-        struct paxos_slot *s = &px->ring[i];
+        struct paxos_cell *s = &px->window[i];
         uint64_t p = s->entry.position ? s->entry.position : s->pending.position;
         if (p == 0 || p > position) continue;
         px->inflight_bytes -= s->entry.size;
-        ring_release(t, s->entry.value);
-        ring_release(t, s->pending.value);
+        log_window_release(t, s->entry.value);
+        log_window_release(t, s->pending.value);
         memset(s, 0, sizeof *s);
     }
     px->floor = px->chosen = position;
     px->last_valid = last_valid;
     if (px->last < position) px->last = position;
     if (px->streamed < position) px->streamed = position;
-    if (px->heard < position) px->heard = position;
+    if (px->known_chosen < position) px->known_chosen = position;
 }
 
 void paxos_installed(struct paxos *px, uint64_t position, struct paxos_id last_valid,
                      const struct paxos_config *config, struct paxos_id config_id,
                      const struct paxos_sink *sink)
 {
-    struct turn t = {px, sink, 0, 0};
+    struct step_ctx t = {px, sink, 0, 0};
     ASSERT(px->started && last_valid.position <= position);
     if (px->role == PAXOS_LEADER) return;
     px->installing = false;
     /* Not behind: one that a crash cut short left the position here, not what it stands on. */
-    if (position >= px->chosen) jump(&t, position, last_valid);
+    if (position >= px->chosen) skip_to(&t, position, last_valid);
     if (config_id.position > px->opt.config_id.position) config_switch(&t, config, config_id);
     px->fetch_at = 1; /* on the next tick, if anything is missing */
     paxos_check(px);
@@ -312,11 +312,11 @@ void paxos_installed(struct paxos *px, uint64_t position, struct paxos_id last_v
 
 void paxos_deinit(struct paxos *px, const struct paxos_sink *sink)
 {
-    struct turn t = {px, sink, 0, 0};
-    ring_clear_pending(&t);
+    struct step_ctx t = {px, sink, 0, 0};
+    log_window_clear_pending(&t);
     for (uint32_t i = 0; i < px->capacity; i++) {
-        ring_release(&t, px->ring[i].entry.value);
-        memset(&px->ring[i], 0, sizeof px->ring[i]);
+        log_window_release(&t, px->window[i].entry.value);
+        memset(&px->window[i], 0, sizeof px->window[i]);
     }
     px->started = false;
 }
@@ -325,7 +325,7 @@ void paxos_deinit(struct paxos *px, const struct paxos_sink *sink)
 
 /* Nothing an honest member sends fails here; what does is counted and dropped (never asserted: it
  * came over a wire). */
-static bool message_plausible(const struct paxos *px, const struct paxos_message *m)
+static bool message_well_formed(const struct paxos *px, const struct paxos_message *m)
 {
     if (m->from == 0 || m->from == px->opt.replica || m->to != px->opt.replica) return false;
     if (m->type >= PAXOS_MESSAGE_TYPES || m->entry_count > PAXOS_ENTRIES_MAX) return false;
@@ -336,7 +336,7 @@ static bool message_plausible(const struct paxos *px, const struct paxos_message
     bool carries = m->type == PAXOS_PROMISE || m->type == PAXOS_ACCEPT || m->type == PAXOS_LEARN;
     if (m->entry_count && !carries) return false;
     for (uint32_t i = 0; i < m->entry_count; i++) {
-        if (!entry_plausible(&m->entries[i]) || paxos_ballot_round(m->entries[i].ballot) >> 47)
+        if (!entry_well_formed(&m->entries[i]) || paxos_ballot_round(m->entries[i].ballot) >> 47)
             return false;
         if (i && m->entries[i].position != m->entries[i - 1].position + 1) return false;
         struct paxos_config c;
@@ -350,10 +350,10 @@ static bool message_plausible(const struct paxos *px, const struct paxos_message
  * If I may, its word is as good as a member's, but for votes, which are counted by member. If it
  * does, and asks for votes, it is told that it is behind: it fetches, and learns that it left. What
  * is chosen, and what ballot is dead, anybody may say. */
-static bool stranger_admitted(struct turn *t, const struct paxos_message *m)
+static bool non_member_admitted(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
-    bool ahead = m->config >= px->opt.config_id.position, asks = false;
+    bool up_to_date = m->config >= px->opt.config_id.position, needs_reply = false;
     switch (m->type) {
     case PAXOS_FETCH:
     case PAXOS_LEARN:
@@ -361,25 +361,25 @@ static bool stranger_admitted(struct turn *t, const struct paxos_message *m)
     case PAXOS_PREVOTE_OK:
     case PAXOS_PROMISE:
     case PAXOS_ACCEPTED:
-    case PAXOS_CONFIRMED: ahead = false; break;
+    case PAXOS_CONFIRMED: up_to_date = false; break;
     case PAXOS_PREVOTE:
     case PAXOS_PREPARE:
     case PAXOS_ACCEPT:
-    case PAXOS_CONFIRM: asks = true; break;
+    case PAXOS_CONFIRM: needs_reply = true; break;
     default: break;
     }
-    if (ahead) return true;
+    if (up_to_date) return true;
     px->stats.stale += 1;
-    if (asks) election_refuse(t, m, PAXOS_F_BEHIND);
+    if (needs_reply) election_reject(t, m, PAXOS_F_BEHIND);
     return false;
 }
 
-static void step_message(struct turn *t, const struct paxos_message *m)
+static void step_message(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
 
-    if (paxos_member_of(px, m->from) < 0 && !stranger_admitted(t, m)) return;
-    if (m->promised > px->seen) px->seen = m->promised;
+    if (paxos_member_of(px, m->from) < 0 && !non_member_admitted(t, m)) return;
+    if (m->promised > px->highest_seen) px->highest_seen = m->promised;
     /* Word that the ballot which binds me, or a later one of the same replica, is led no more: then
      * neither is this one. About my own ballots I know better. */
     uint16_t holder = paxos_ballot_replica(px->promised);
@@ -403,34 +403,34 @@ static void step_message(struct turn *t, const struct paxos_message *m)
     case PAXOS_RESIGNED: election_on_resigned(t, m); break;
     default: ASSERT(!"message_plausible lets no other type pass");
     }
-    if (px->remind_wait) config_heard(t, m);
+    if (px->remind_wait) config_on_message(t, m);
     /* What set the sender's configuration is chosen, wherever it knows that from. */
-    if (m->config > px->opt.config_id.position) catchup_heard(t, m->from, m->config, false);
+    if (m->config > px->opt.config_id.position) catchup_note_chosen(t, m->from, m->config, false);
 }
 
-static void step_event_message(struct turn *t, const struct paxos_message *m)
+static void step_event_message(struct step_ctx *t, const struct paxos_message *m)
 {
-    if (message_plausible(t->px, m))
+    if (message_well_formed(t->px, m))
         step_message(t, m);
     else
-        t->px->stats.hostile += 1;
+        t->px->stats.malformed += 1;
     /* What no rule took is given back. */
     for (uint32_t i = 0; i < m->entry_count; i++) {
-        ring_release(t, m->entries[i].value);
+        log_window_release(t, m->entries[i].value);
         m->entries[i].value = NULL;
     }
 }
 
-static void step_tick(struct turn *t)
+static void step_tick(struct step_ctx *t)
 {
     election_tick(t);
     catchup_tick(t);
     config_tick(t);
     read_tick(t);
-    ring_trim(t);
+    log_window_trim(t);
 }
 
-static void step_synced(struct turn *t, uint64_t lsn)
+static void step_synced(struct step_ctx *t, uint64_t lsn)
 {
     struct paxos *px = t->px;
     ASSERT(lsn <= px->lsn);
@@ -443,14 +443,14 @@ static void step_synced(struct turn *t, uint64_t lsn)
 void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct paxos_sink *sink)
 {
     ASSERT(px->started);
-    struct turn t = {px, sink, ev->now, ev->random};
+    struct step_ctx t = {px, sink, ev->now, ev->random};
     switch (ev->type) {
     case PAXOS_EV_TICK: step_tick(&t); break;
     case PAXOS_EV_MESSAGE: step_event_message(&t, ev->message); break;
     case PAXOS_EV_SYNCED: step_synced(&t, ev->lsn); break;
     case PAXOS_EV_PROPOSE:
     case PAXOS_EV_RECONFIGURE: leader_propose(&t, ev); break;
-    case PAXOS_EV_READ: read_ask(&t, ev->seq); break;
+    case PAXOS_EV_READ: read_request(&t, ev->seq); break;
     case PAXOS_EV_CAMPAIGN:
         if (px->role == PAXOS_FOLLOWER && paxos_may_campaign(px)) election_prevote(&t);
         break;
@@ -459,11 +459,11 @@ void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct pax
         if (px->role == PAXOS_LEADER)
             election_step_down(&t, true);
         else if (px->role == PAXOS_FOLLOWER && px->ballot)
-            election_tell_resigned(&t, paxos_after(px), px->ballot);
+            election_send_resigned(&t, paxos_reply_lsn(px), px->ballot);
         break;
     default: ASSERT(!"an event has one of the types above");
     }
-    config_settle(&t);
+    config_update_role(&t);
 }
 
 /* ---- views ---- */
@@ -488,8 +488,8 @@ bool paxos_can_propose(const struct paxos *px, uint32_t size)
     if (!paxos_serving(px) || px->transfer_to) return false;
     if (px->config_at && !MUTANT(MUTANT_NO_CONFIG_BARRIER)) return false; /* P14 */
     if (px->last == px->chosen) return true; /* one entry is always allowed */
-    return px->last - px->chosen < px->opt.window_entries &&
-           px->inflight_bytes + size <= px->opt.window_bytes;
+    return px->last - px->chosen < px->opt.inflight_entries_max &&
+           px->inflight_bytes + size <= px->opt.inflight_bytes_max;
 }
 
 bool paxos_can_reconfigure(const struct paxos *px)
@@ -540,7 +540,7 @@ struct paxos_id paxos_last_valid(const struct paxos *px)
 uint64_t paxos_lease_end(const struct paxos *px)
 {
     if (!paxos_serving(px)) return 0;
-    if (px->lease_given && !MUTANT(MUTANT_LEASE_KEPT_ON_TRANSFER)) return 0;
+    if (px->lease_released && !MUTANT(MUTANT_LEASE_KEPT_ON_TRANSFER)) return 0;
     if (px->config_at && !MUTANT(MUTANT_LEASE_OVER_CONFIG)) return 0; /* P17 */
     return read_support_end(px);
 }
@@ -561,14 +561,14 @@ uint64_t paxos_deadline(const struct paxos *px)
     return px->remind_at && px->remind_at < at ? px->remind_at : at;
 }
 
-bool paxos_rests(const struct paxos *px, uint64_t now)
+bool paxos_is_quiescent(const struct paxos *px, uint64_t now)
 {
     if (px->last > px->floor || px->remind_at || catchup_deadline(px) != UINT64_MAX) return false;
     if (px->role == PAXOS_LEADER)
         return px->serving && !px->transfer_to && !px->round_open && read_support_end(px) > now;
     /* Silence is told only of a node that was heard of before. */
     uint16_t node = px->leader ? paxos_node_of(px, px->leader) : 0;
-    return px->role == PAXOS_FOLLOWER && node && px->opt.leases->peer[node].heard_at &&
+    return px->role == PAXOS_FOLLOWER && node && px->opt.leases->peer[node].heartbeat_at &&
            election_deadline(px) > now;
 }
 
@@ -579,11 +579,11 @@ const struct paxos_stats *paxos_stats(const struct paxos *px)
 
 /* ---- invariants (numbers: docs/internals/paxos.md) ---- */
 
-static void check_ring(const struct paxos *px)
+static void check_window(const struct paxos *px)
 {
     uint64_t retained = 0, inflight = 0;
     for (uint64_t p = px->floor + 1; p <= px->floor + px->capacity; p++) {
-        const struct paxos_slot *s = &px->ring[p & (px->capacity - 1)];
+        const struct paxos_cell *s = &px->window[p & (px->capacity - 1)];
         ASSERT(s->entry.position == (p <= px->last ? p : 0)); /* I1: no hole, nothing beyond */
         ASSERT(s->pending.position == 0 || (s->pending.position == p && p > px->chosen));
         ASSERT(s->lsn <= px->lsn);
@@ -591,7 +591,7 @@ static void check_ring(const struct paxos *px)
         ASSERT(s->entry.ballot <= px->promised || p <= px->chosen || !px->started ||
                MUTANT(MUTANT_FORGET_PROMISE)); /* I2 */
         if (p > px->chosen && p <= px->streamed)
-            ASSERT(s->entry.ballot == px->follow || MUTANT(MUTANT_GAP_ACCEPT)); /* I3 */
+            ASSERT(s->entry.ballot == px->followed_ballot || MUTANT(MUTANT_GAP_ACCEPT)); /* I3 */
         if (p <= px->chosen)
             retained += s->entry.size;
         else
@@ -609,7 +609,7 @@ static void check_config(const struct paxos *px)
     if (!px->config_at) return;
     ASSERT(px->role == PAXOS_LEADER && px->chosen < px->config_at); /* I11 */
     ASSERT(px->config_at == px->streamed || MUTANT(MUTANT_NO_CONFIG_BARRIER));
-    ASSERT(ring_entry(px, px->config_at)->kind == PAXOS_CONFIG);
+    ASSERT(log_window_entry(px, px->config_at)->kind == PAXOS_CONFIG);
 }
 
 void paxos_check(const struct paxos *px)
@@ -622,7 +622,7 @@ void paxos_check(const struct paxos *px)
     ASSERT(!px->serving || px->role == PAXOS_LEADER);
     if (px->role == PAXOS_LEADER) {
         ASSERT(px->promised == px->ballot && px->leader == px->opt.replica); /* I7 */
-        ASSERT(px->follow == px->ballot && (px->streamed == px->last || px->config_at));
+        ASSERT(px->followed_ballot == px->ballot && (px->streamed == px->last || px->config_at));
         ASSERT(px->serving == (px->chosen >= px->barrier) ||
                MUTANT(MUTANT_SERVE_BEFORE_BARRIER)); /* I8 */
         for (int i = 0; i < px->opt.config.count; i++)
@@ -632,5 +632,5 @@ void paxos_check(const struct paxos *px)
     if (px->role == PAXOS_CANDIDATE)
         ASSERT(px->promised == px->ballot || MUTANT(MUTANT_REUSE_BALLOT));
     check_config(px);
-    check_ring(px);
+    check_window(px);
 }

@@ -46,7 +46,7 @@ static inline uint16_t paxos_ballot_replica(paxos_ballot b)
  * before the first entry. */
 struct paxos_id {
     uint64_t position;
-    paxos_ballot born;
+    paxos_ballot origin;
 };
 
 enum paxos_kind {
@@ -65,7 +65,7 @@ enum paxos_kind {
 struct paxos_entry {
     uint64_t position;
     paxos_ballot ballot; /* the ballot at which it was proposed or accepted (vbal) */
-    paxos_ballot born;   /* b0 */
+    paxos_ballot origin;   /* b0 */
     struct paxos_id base;
     uint64_t hash; /* of the value; compared where two entries must be the same */
     uint32_t size; /* of the value in bytes; counts against the window */
@@ -106,7 +106,7 @@ uint32_t paxos_quorum_prepare(const struct paxos_config *c);
 uint32_t paxos_quorum_accept(const struct paxos_config *c);
 /* The highest value that at least `quorum` of the voting members' values reach; value[i] is member
  * i's. */
-uint64_t paxos_reached(const struct paxos_config *c, const uint64_t *value, uint32_t quorum);
+uint64_t paxos_quorum_value(const struct paxos_config *c, const uint64_t *value, uint32_t quorum);
 
 /* The byte form (config.c; its other half is paxos_config_encode in msg.h). False: malformed, or
  * not 1 to PAXOS_MEMBERS_MAX members of distinct replicas and nodes, none of them 0, replicas below
@@ -140,8 +140,8 @@ enum paxos_message_type {
 #define PAXOS_MESSAGE_TYPES (PAXOS_RESIGNED + 1)
 
 /* Entries in one message at most: what a window can hold, a barrier, and the one a gap may add. */
-#define PAXOS_WINDOW_MAX  256
-#define PAXOS_ENTRIES_MAX (PAXOS_WINDOW_MAX + 8)
+#define PAXOS_INFLIGHT_MAX  256
+#define PAXOS_ENTRIES_MAX (PAXOS_INFLIGHT_MAX + 8)
 
 enum {
     PAXOS_F_LEADER = 1, /* NACK: I lead, at ballot `promised` */
@@ -270,9 +270,9 @@ struct paxos_options {
     uint16_t preferred; /* replica that campaigns first in a group that never promised anything; 0:
                            the lowest */
     uint64_t round_start;    /* for tests: this replica's ballots have higher rounds */
-    uint32_t window_entries; /* unchosen entries in flight at most (1 to PAXOS_WINDOW_MAX) */
-    uint32_t window_bytes;   /* and their bytes (8 MiB); one entry is always allowed */
-    uint32_t retain_bytes;   /* chosen entries kept for peers that are slightly behind (4 MiB) */
+    uint32_t inflight_entries_max; /* unchosen entries in flight at most (1 to PAXOS_WINDOW_MAX) */
+    uint32_t inflight_bytes_max;   /* and their bytes (8 MiB); one entry is always allowed */
+    uint32_t retained_bytes_max;   /* chosen entries kept for peers that are slightly behind (4 MiB) */
 };
 
 /* The machine. The fields are private to src/paxos (the explorer copies it whole, so it holds no
@@ -283,20 +283,20 @@ struct paxos;
  * replaced by another at any time between steps. Before each step, while paxos_ring_wanted(px)
  * > the present capacity, give a larger one (power of two). */
 size_t paxos_size(void);
-struct paxos_slot;
-size_t paxos_slot_size(void);
-void paxos_init(struct paxos *px, const struct paxos_options *options, struct paxos_slot *ring,
+struct paxos_cell;
+size_t paxos_cell_size(void);
+void paxos_init(struct paxos *px, const struct paxos_options *options, struct paxos_cell *window,
                 uint32_t capacity);
 /* Capacity (a power of two) with which the next event fits; ev NULL: what is held now. At most
  * paxos_ring_max. A ring smaller than that is never unsafe: what finds no room is refused, and
  * repeated by its sender. */
-uint32_t paxos_ring_wanted(const struct paxos *px, const struct paxos_event *ev);
-uint32_t paxos_ring_max(const struct paxos_options *options);
+uint32_t paxos_window_needed(const struct paxos *px, const struct paxos_event *ev);
+uint32_t paxos_window_max(const struct paxos_options *options);
 /* Capacity of the smallest ring that holds what is held now. O(capacity). */
-uint32_t paxos_ring_least(const struct paxos *px);
+uint32_t paxos_window_min(const struct paxos *px);
 /* Moves to another ring, no smaller than paxos_ring_least; returns the old one, for the caller to
  * free. */
-struct paxos_slot *paxos_ring_replace(struct paxos *px, struct paxos_slot *ring, uint32_t capacity);
+struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *window, uint32_t capacity);
 
 /* Recovery, between paxos_init and paxos_start, in log order. `restore_applied` first: what the
  * engine has on disk. An entry at or below the applied position is ignored (its handle is released
@@ -308,7 +308,7 @@ void paxos_restore_promise(struct paxos *px, paxos_ballot promised);
  * while paxos_restore_ring_wanted > the present capacity, give a larger ring. */
 void paxos_restore_entry(struct paxos *px, const struct paxos_entry *entry,
                          const struct paxos_sink *sink);
-uint32_t paxos_restore_ring_wanted(const struct paxos *px, uint64_t position);
+uint32_t paxos_restore_window_needed(const struct paxos *px, uint64_t position);
 void paxos_restore_chosen(struct paxos *px, uint64_t chosen);
 /* May be called repeatedly during recovery too, to emit CHOSEN for a restored prefix so that the
  * ring stays small. */
@@ -370,15 +370,15 @@ uint64_t paxos_deadline(const struct paxos *px);
 /* Nothing is under way, and a TICK could matter only after a node fell silent or came back, or its
  * support ended or changed its mark (lease.h). Whoever watches the nodes need not tick until then.
  */
-bool paxos_rests(const struct paxos *px, uint64_t now);
+bool paxos_is_quiescent(const struct paxos *px, uint64_t now);
 /* Counters for status and tests. */
 struct paxos_stats {
-    uint64_t hostile;   /* messages ignored because no honest member sends them */
+    uint64_t malformed;   /* messages ignored because no honest member sends them */
     uint64_t stale;     /* messages ignored because their time has passed */
     uint64_t campaigns; /* times this replica asked for promises */
     uint64_t elected;   /* times it got them */
     uint64_t repairs;   /* gaps of peers repaired from memory */
-    uint64_t fetches;   /* gaps of peers handed to the log (SERVE_FETCH) */
+    uint64_t can_fetch;   /* gaps of peers handed to the log (SERVE_FETCH) */
     uint64_t learned;   /* entries learned as chosen */
 };
 const struct paxos_stats *paxos_stats(const struct paxos *px);

@@ -14,7 +14,7 @@
 
 /* ---- the checksum ---- */
 
-#define TABLES_PAY 4096
+#define CRC_TABLE_MIN_BYTES 4096
 
 static uint64_t shift(uint64_t crc)
 {
@@ -48,7 +48,7 @@ static uint64_t crc64_long(uint64_t crc, struct bytes *s)
 
 uint64_t rdb_crc64(uint64_t crc, struct bytes s)
 {
-    if (s.size >= TABLES_PAY) crc = crc64_long(crc, &s);
+    if (s.size >= CRC_TABLE_MIN_BYTES) crc = crc64_long(crc, &s);
     for (size_t i = 0; i < s.size; i++) crc = shift(crc ^ s.data[i]);
     return crc;
 }
@@ -96,7 +96,7 @@ static struct bytes get_number(struct reader *r, uint8_t which, struct buf *plai
 static struct bytes get_compressed(struct reader *r, struct buf *plain, size_t max)
 {
     uint64_t packed = rdb_get_length(r), size = rdb_get_length(r);
-    if (r->bad || packed > reader_left(r) || size == 0 || size > max || size / LZF_FACTOR > packed)
+    if (r->bad || packed > reader_remaining(r) || size == 0 || size > max || size / LZF_FACTOR > packed)
         return bad(r);
     struct bytes in = reader_take(r, (size_t)packed);
     buf_clear(plain);
@@ -106,19 +106,19 @@ static struct bytes get_compressed(struct reader *r, struct buf *plain, size_t m
     return buf_bytes(plain);
 }
 
-struct bytes rdb_get_short(struct reader *r, struct buf *plain, size_t max)
+struct bytes rdb_get_string_bounded(struct reader *r, struct buf *plain, size_t max)
 {
     uint8_t first = reader_u8(r);
     if (first == COMPRESSED) return get_compressed(r, plain, max);
     if (first >= ENCODED && first < COMPRESSED) return get_number(r, first & 3, plain);
     uint64_t size = get_length(r, first);
-    if (r->bad || size > reader_left(r) || size > max) return bad(r);
+    if (r->bad || size > reader_remaining(r) || size > max) return bad(r);
     return reader_take(r, (size_t)size);
 }
 
 struct bytes rdb_get_string(struct reader *r, struct buf *plain)
 {
-    return rdb_get_short(r, plain, RDB_STRING_MAX);
+    return rdb_get_string_bounded(r, plain, RDB_STRING_MAX);
 }
 
 /* ---- writing ---- */
@@ -144,8 +144,8 @@ void rdb_put_length(struct buf *out, uint64_t length)
 static bool put_compressed(struct buf *out, struct bytes s)
 {
     struct buf packed = {0};
-    unsigned room = (unsigned)(s.size - s.size / 16 - 8);
-    unsigned size = lzf_compress(s.data, (unsigned)s.size, buf_reserve(&packed, room), room);
+    unsigned capacity = (unsigned)(s.size - s.size / 16 - 8);
+    unsigned size = lzf_compress(s.data, (unsigned)s.size, buf_reserve(&packed, capacity), capacity);
     packed.size = size;
     if (size) {
         buf_u8(out, COMPRESSED);

@@ -19,7 +19,7 @@
 #include "base/buf.h"
 
 #define RDB_VERSION       10           /* that we write: Redis 7.0 */
-#define RDB_VERSION_TIMES 12           /* the same, if fields of hashes expire: Redis 7.4 */
+#define RDB_VERSION_FIELD_TTL 12           /* the same, if fields of hashes expire: Redis 7.4 */
 #define RDB_VALKEY        80           /* from here on versions are Valkey's */
 #define RDB_STRING_MAX    (512u << 20) /* as Redis has it */
 #define RDB_ID            16           /* bytes of a stream's id where it is raw: big-endian */
@@ -45,10 +45,10 @@ enum rdb_type {
     RDB_STREAM_2 = 19,
     RDB_SET_LISTPACK = 20,
     RDB_STREAM_3 = 21,
-    RDB_HASH_TIMES_OLD = 22,          /* Redis's */
-    RDB_HASH_LISTPACK_TIMES_OLD = 23, /* " */
-    RDB_HASH_TIMES = 24,
-    RDB_HASH_LISTPACK_TIMES = 25,
+    RDB_HASH_TTL_OLD = 22,          /* Redis's */
+    RDB_HASH_LISTPACK_TTL_OLD = 23, /* " */
+    RDB_HASH_TTL = 24,
+    RDB_HASH_LISTPACK_TTL = 25,
     RDB_STREAM_4 = 26,
     RDB_STREAM_5 = 27,
     RDB_HASH_VALKEY = 22 /* Valkey's */
@@ -78,7 +78,7 @@ uint64_t rdb_get_length(struct reader *r);
 /* Borrowed from what is read or, if it was a number or compressed, from `plain`. */
 struct bytes rdb_get_string(struct reader *r, struct buf *plain);
 /* The same of at most `max` bytes, which compressed ones are before they are unpacked. */
-struct bytes rdb_get_short(struct reader *r, struct buf *plain, size_t max);
+struct bytes rdb_get_string_bounded(struct reader *r, struct buf *plain, size_t max);
 
 void rdb_put_length(struct buf *out, uint64_t length);
 /* Compressed, where that makes it smaller. */

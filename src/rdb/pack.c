@@ -15,7 +15,7 @@ struct rdb_pack rdb_pack_of(enum rdb_pack_kind kind, struct bytes s)
         uint64_t count = reader_u32(&p.in);
         p.width = (uint8_t)size;
         p.in.bad |=
-            (size != 2 && size != 4 && size != 8) || count * size != (uint64_t)reader_left(&p.in);
+            (size != 2 && size != 4 && size != 8) || count * size != (uint64_t)reader_remaining(&p.in);
     }
     return p;
 }
@@ -64,7 +64,7 @@ static struct bytes ziplist_item(struct rdb_pack *p)
 
 /* The size of an item behind it, seven bits a byte, to be read backwards. Redis takes one byte more
  * than it needs for 16383, and so on. */
-static unsigned put_back(uint8_t out[5], size_t size)
+static unsigned put_backlen(uint8_t out[5], size_t size)
 {
     unsigned count = 1;
     if (size > 127) count = size < 16383 ? 2 : size < 2097151 ? 3 : size < 268435455 ? 4 : 5;
@@ -99,9 +99,9 @@ static struct bytes listpack_item(struct rdb_pack *p)
     uint8_t back[5];
     const uint8_t *from = p->in.at;
     struct bytes item = listpack_body(p);
-    unsigned size = put_back(back, (size_t)(p->in.at - from));
-    struct bytes said = reader_take(&p->in, size);
-    if (!bytes_equal(said, bytes_of(back, size))) p->in.bad = true;
+    unsigned size = put_backlen(back, (size_t)(p->in.at - from));
+    struct bytes stored = reader_take(&p->in, size);
+    if (!bytes_equal(stored, bytes_of(back, size))) p->in.bad = true;
     return item;
 }
 
@@ -119,7 +119,7 @@ static struct bytes zipmap_item(struct rdb_pack *p)
 
 bool rdb_pack_ends(const struct rdb_pack *p)
 {
-    size_t left = reader_left(&p->in);
+    size_t left = reader_remaining(&p->in);
     if (p->kind == RDB_PACK_INTSET) return left == 0;
     return left == 1 && *p->in.at == END && !p->value;
 }
@@ -129,7 +129,7 @@ bool rdb_pack_next(struct rdb_pack *p, struct bytes *item)
     struct reader *r = &p->in;
     bool marked = p->kind != RDB_PACK_INTSET;
     if (r->bad || p->ended) return false;
-    if (!reader_left(r)) {
+    if (!reader_remaining(r)) {
         r->bad = marked;
         return false;
     }
@@ -168,7 +168,7 @@ void rdb_listpack_begin(struct buf *out)
 static void put_size(struct buf *out, size_t from)
 {
     uint8_t back[5];
-    buf_append(out, back, put_back(back, out->size - from));
+    buf_append(out, back, put_backlen(back, out->size - from));
 }
 
 void rdb_listpack_string(struct buf *out, struct bytes s)

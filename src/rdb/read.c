@@ -35,90 +35,90 @@ bool rdb_fail(struct rdb_parse *p, const char *format, ...)
     return false;
 }
 
-bool rdb_good(struct rdb_parse *p, const struct reader *r, const char *what)
+bool rdb_check_reader(struct rdb_parse *p, const struct reader *r, const char *subject)
 {
-    return !r->bad || rdb_fail(p, "%s is cut off or damaged", what);
+    return !r->bad || rdb_fail(p, "%s is cut off or damaged", subject);
 }
 
 void rdb_begin(struct rdb_parse *p, const char *verb)
 {
-    p->verb = verb;
-    buf_clear(&p->words);
+    p->command = verb;
+    buf_clear(&p->args);
     p->count = 0;
 }
 
-void rdb_word(struct rdb_parse *p, struct bytes s)
+void rdb_arg(struct rdb_parse *p, struct bytes s)
 {
-    buf_blob(&p->words, s);
+    buf_blob(&p->args, s);
     p->count++;
 }
 
-void rdb_word_str(struct rdb_parse *p, const char *text)
+void rdb_arg_str(struct rdb_parse *p, const char *text)
 {
-    rdb_word(p, bytes_str(text));
+    rdb_arg(p, bytes_str(text));
 }
 
-void rdb_word_u64(struct rdb_parse *p, uint64_t v)
+void rdb_arg_u64(struct rdb_parse *p, uint64_t v)
 {
     char text[24];
-    rdb_word(p, bytes_of(text, (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)v)));
+    rdb_arg(p, bytes_of(text, (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)v)));
 }
 
-static bool give(struct rdb_parse *p, uint32_t count, struct bytes *word)
+static bool emit_command(struct rdb_parse *p, uint32_t count, struct bytes *arg)
 {
     struct rdb_command c = {.kind = p->kind,
                             .database = p->database,
                             .key = p->key,
                             .count = count,
-                            .word = word,
+                            .arg = arg,
                             .at = (uint64_t)(p->in.at - p->begin)};
-    if (!p->stopped && !p->to->take(p->to->ctx, &c)) p->stopped = true;
+    if (!p->stopped && !p->to->on_command(p->to->ctx, &c)) p->stopped = true;
     return !p->stopped;
 }
 
 /* "XGROUP CREATE" is two words before the key. */
 bool rdb_end(struct rdb_parse *p)
 {
-    const char *space = strchr(p->verb, ' ');
-    struct reader r = reader_of(buf_bytes(&p->words));
+    const char *space = strchr(p->command, ' ');
+    struct reader r = reader_of(buf_bytes(&p->args));
     uint32_t count = 0;
     if (!p->count) return true;
     buf_clear(&p->vector);
-    struct bytes *word = (struct bytes *)buf_reserve(&p->vector, (p->count + 3) * sizeof *word);
-    word[count++] = bytes_of(p->verb, space ? (size_t)(space - p->verb) : strlen(p->verb));
-    if (space) word[count++] = bytes_str(space + 1);
-    if (p->kind != RDB_KIND_FUNCTION) word[count++] = p->key;
-    for (; p->count; p->count--) word[count++] = reader_blob(&r);
-    ASSERT(!r.bad && !reader_left(&r));
-    buf_clear(&p->words);
-    return give(p, count, word);
+    struct bytes *arg = (struct bytes *)buf_reserve(&p->vector, (p->count + 3) * sizeof *arg);
+    arg[count++] = bytes_of(p->command, space ? (size_t)(space - p->command) : strlen(p->command));
+    if (space) arg[count++] = bytes_str(space + 1);
+    if (p->kind != RDB_KIND_FUNCTION) arg[count++] = p->key;
+    for (; p->count; p->count--) arg[count++] = reader_blob(&r);
+    ASSERT(!r.bad && !reader_remaining(&r));
+    buf_clear(&p->args);
+    return emit_command(p, count, arg);
 }
 
 /* ---- items ---- */
 
-static bool end_times(struct rdb_parse *p)
+static bool emit_field_ttls(struct rdb_parse *p)
 {
-    struct reader r = reader_of(buf_bytes(&p->times));
-    while (reader_left(&r)) {
+    struct reader r = reader_of(buf_bytes(&p->field_ttls));
+    while (reader_remaining(&r)) {
         rdb_begin(p, "HPEXPIREAT");
-        rdb_word(p, reader_blob(&r));
-        rdb_word_str(p, "FIELDS");
-        rdb_word_str(p, "1");
-        rdb_word(p, reader_blob(&r));
+        rdb_arg(p, reader_blob(&r));
+        rdb_arg_str(p, "FIELDS");
+        rdb_arg_str(p, "1");
+        rdb_arg(p, reader_blob(&r));
         if (!rdb_end(p)) return false;
     }
-    buf_clear(&p->times);
+    buf_clear(&p->field_ttls);
     return true;
 }
 
 /* An item is whole: the command ends if it has enough of them. */
 static bool item_end(struct rdb_parse *p)
 {
-    const char *verb = p->verb;
+    const char *verb = p->command;
     uint32_t words = verb[0] == 'H' || verb[0] == 'Z' ? 2 : 1;
     p->items++;
-    if (p->count < words * RDB_ITEMS && p->words.size < RDB_BYTES) return true;
-    bool good = rdb_end(p) && end_times(p);
+    if (p->count < words * RDB_ITEMS && p->args.size < RDB_BYTES) return true;
+    bool good = rdb_end(p) && emit_field_ttls(p);
     rdb_begin(p, verb);
     return good;
 }
@@ -134,17 +134,17 @@ static bool read_plain(struct rdb_parse *p)
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
         struct bytes item = get_string(p, 0);
         if (p->in.bad) break;
-        rdb_word(p, item);
+        rdb_arg(p, item);
         if (!item_end(p)) return false;
     }
-    return rdb_good(p, &p->in, "an item");
+    return rdb_check_reader(p, &p->in, "an item");
 }
 
 static bool get_pack(struct rdb_parse *p, enum rdb_pack_kind kind, struct rdb_pack *pack)
 {
     struct bytes s = rdb_get_string(&p->in, &p->pack);
     *pack = rdb_pack_of(kind, s);
-    return rdb_good(p, &p->in, "a string of items") && rdb_good(p, &pack->in, "its head");
+    return rdb_check_reader(p, &p->in, "a string of items") && rdb_check_reader(p, &pack->in, "its head");
 }
 
 static bool read_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
@@ -153,10 +153,10 @@ static bool read_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
     struct bytes item;
     if (!get_pack(p, kind, &pack)) return false;
     while (rdb_pack_next(&pack, &item)) {
-        rdb_word(p, item);
+        rdb_arg(p, item);
         if (!item_end(p)) return false;
     }
-    return rdb_good(p, &pack.in, "a string of items");
+    return rdb_check_reader(p, &pack.in, "a string of items");
 }
 
 static bool read_quicklist(struct rdb_parse *p, bool second)
@@ -165,15 +165,15 @@ static bool read_quicklist(struct rdb_parse *p, bool second)
         uint64_t kind = second ? rdb_get_length(&p->in) : 2;
         if (p->in.bad) break;
         if (kind == 1) {
-            rdb_word(p, get_string(p, 0));
-            if (!rdb_good(p, &p->in, "an item") || !item_end(p)) return false;
+            rdb_arg(p, get_string(p, 0));
+            if (!rdb_check_reader(p, &p->in, "an item") || !item_end(p)) return false;
         } else if (kind != 2) {
             return rdb_fail(p, "a list has a part of unknown kind");
         } else if (!read_pack(p, second ? RDB_PACK_LISTPACK : RDB_PACK_ZIPLIST)) {
             return false;
         }
     }
-    return rdb_good(p, &p->in, "a list");
+    return rdb_check_reader(p, &p->in, "a list");
 }
 
 /* ---- hashes ---- */
@@ -184,13 +184,13 @@ static bool put_field(struct rdb_parse *p, struct bytes name, struct bytes value
         p->items++; /* the hash is not empty: its time has come */
         return true;
     }
-    rdb_word(p, name);
-    rdb_word(p, value);
+    rdb_arg(p, name);
+    rdb_arg(p, value);
     if (expire_ms > 0) {
         char text[24];
         int size = snprintf(text, sizeof text, "%lld", (long long)expire_ms);
-        buf_blob(&p->times, bytes_of(text, (size_t)size));
-        buf_blob(&p->times, name);
+        buf_blob(&p->field_ttls, bytes_of(text, (size_t)size));
+        buf_blob(&p->field_ttls, name);
     }
     return item_end(p);
 }
@@ -198,9 +198,9 @@ static bool put_field(struct rdb_parse *p, struct bytes name, struct bytes value
 /* The time of a field, where there is one before it: from `least` on, 0: never. */
 static int64_t get_time(struct rdb_parse *p, uint8_t type, int64_t least)
 {
-    if (type != RDB_HASH_TIMES && (type != RDB_HASH_TIMES_OLD || rdb_is_valkey(p))) return 0;
+    if (type != RDB_HASH_TTL && (type != RDB_HASH_TTL_OLD || rdb_is_valkey(p))) return 0;
     uint64_t time = rdb_get_length(&p->in);
-    if (time && type == RDB_HASH_TIMES) time += (uint64_t)least - 1;
+    if (time && type == RDB_HASH_TTL) time += (uint64_t)least - 1;
     if (time > INT64_MAX) p->in.bad = true;
     return (int64_t)time;
 }
@@ -208,7 +208,7 @@ static int64_t get_time(struct rdb_parse *p, uint8_t type, int64_t least)
 static bool read_hash(struct rdb_parse *p, uint8_t type)
 {
     bool valkey = type == RDB_HASH_VALKEY && rdb_is_valkey(p);
-    int64_t least = type == RDB_HASH_TIMES ? (int64_t)reader_u64(&p->in) : 0;
+    int64_t least = type == RDB_HASH_TTL ? (int64_t)reader_u64(&p->in) : 0;
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
         int64_t time = get_time(p, type, least);
         struct bytes name = get_string(p, 0), value = get_string(p, 1);
@@ -216,7 +216,7 @@ static bool read_hash(struct rdb_parse *p, uint8_t type)
         if (p->in.bad) break;
         if (!put_field(p, name, value, time)) return false;
     }
-    return rdb_good(p, &p->in, "a field");
+    return rdb_check_reader(p, &p->in, "a field");
 }
 
 static bool read_hash_pack(struct rdb_parse *p, enum rdb_pack_kind kind, bool times)
@@ -233,11 +233,11 @@ static bool read_hash_pack(struct rdb_parse *p, enum rdb_pack_kind kind, bool ti
             name = buf_bytes(&keep);
             if (!rdb_pack_number(&pack, &time)) time = 0;
         }
-        bool good = rdb_good(p, &pack.in, "a field") && put_field(p, name, value, time);
+        bool good = rdb_check_reader(p, &pack.in, "a field") && put_field(p, name, value, time);
         buf_deinit(&keep);
         if (!good) return false;
     }
-    return rdb_good(p, &pack.in, "a hash");
+    return rdb_check_reader(p, &pack.in, "a hash");
 }
 
 /* ---- sorted sets ---- */
@@ -246,8 +246,8 @@ static bool put_member(struct rdb_parse *p, struct bytes score, struct bytes mem
 {
     long double v;
     if (!bytes_to_double(score, &v)) return rdb_fail(p, "a score is no number");
-    rdb_word(p, score);
-    rdb_word(p, member);
+    rdb_arg(p, score);
+    rdb_arg(p, member);
     return item_end(p);
 }
 
@@ -285,7 +285,7 @@ static bool read_zset(struct rdb_parse *p, uint8_t type)
         if (p->in.bad) break;
         if (!put_member(p, score, member)) return false;
     }
-    return rdb_good(p, &p->in, "a member");
+    return rdb_check_reader(p, &p->in, "a member");
 }
 
 static bool read_zset_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
@@ -297,7 +297,7 @@ static bool read_zset_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
         if (!rdb_pack_next(&pack, &score)) return rdb_fail(p, "a member has no score");
         if (!put_member(p, score, member)) return false;
     }
-    return rdb_good(p, &pack.in, "a sorted set");
+    return rdb_check_reader(p, &pack.in, "a sorted set");
 }
 
 /* ---- values ---- */
@@ -305,12 +305,12 @@ static bool read_zset_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
 static bool read_string(struct rdb_parse *p)
 {
     struct bytes value = get_string(p, 0);
-    if (!rdb_good(p, &p->in, "a string")) return false;
+    if (!rdb_check_reader(p, &p->in, "a string")) return false;
     rdb_begin(p, "SET");
-    rdb_word(p, value);
+    rdb_arg(p, value);
     if (p->expire_ms >= 0) {
-        rdb_word_str(p, "PXAT");
-        rdb_word_u64(p, (uint64_t)p->expire_ms);
+        rdb_arg_str(p, "PXAT");
+        rdb_arg_u64(p, (uint64_t)p->expire_ms);
         p->expire_ms = -1;
     }
     p->items = 1;
@@ -323,7 +323,7 @@ static bool skip_module(struct rdb_parse *p)
 {
     for (;;) {
         switch (rdb_get_length(&p->in)) {
-        case 0: return rdb_good(p, &p->in, "data of a module");
+        case 0: return rdb_check_reader(p, &p->in, "data of a module");
         case 1:
         case 2: (void)rdb_get_length(&p->in); break;
         case 3: (void)reader_take(&p->in, 4); break;
@@ -331,7 +331,7 @@ static bool skip_module(struct rdb_parse *p)
         case 5: (void)get_string(p, 0); break;
         default: return rdb_fail(p, "data of a module is damaged");
         }
-        if (p->in.bad) return rdb_good(p, &p->in, "data of a module");
+        if (p->in.bad) return rdb_check_reader(p, &p->in, "data of a module");
     }
 }
 
@@ -355,10 +355,10 @@ static int kind_of(const struct rdb_parse *p, uint8_t type)
     case RDB_HASH_ZIPMAP:
     case RDB_HASH_ZIPLIST:
     case RDB_HASH_LISTPACK:
-    case RDB_HASH_TIMES_OLD:
-    case RDB_HASH_LISTPACK_TIMES_OLD:
-    case RDB_HASH_TIMES:
-    case RDB_HASH_LISTPACK_TIMES: return RDB_KIND_HASH;
+    case RDB_HASH_TTL_OLD:
+    case RDB_HASH_LISTPACK_TTL_OLD:
+    case RDB_HASH_TTL:
+    case RDB_HASH_LISTPACK_TTL: return RDB_KIND_HASH;
     case RDB_STREAM:
     case RDB_STREAM_2:
     case RDB_STREAM_3:
@@ -387,8 +387,8 @@ static bool read_items(struct rdb_parse *p, uint8_t type)
     case RDB_HASH_ZIPMAP: return read_hash_pack(p, RDB_PACK_ZIPMAP, false);
     case RDB_HASH_ZIPLIST: return read_hash_pack(p, RDB_PACK_ZIPLIST, false);
     case RDB_HASH_LISTPACK: return read_hash_pack(p, RDB_PACK_LISTPACK, false);
-    case RDB_HASH_LISTPACK_TIMES: (void)reader_u64(&p->in); /* fall through */
-    case RDB_HASH_LISTPACK_TIMES_OLD: return read_hash_pack(p, RDB_PACK_LISTPACK, true);
+    case RDB_HASH_LISTPACK_TTL: (void)reader_u64(&p->in); /* fall through */
+    case RDB_HASH_LISTPACK_TTL_OLD: return read_hash_pack(p, RDB_PACK_LISTPACK, true);
     default: return read_hash(p, type);
     }
 }
@@ -401,7 +401,7 @@ static bool read_value(struct rdb_parse *p, uint8_t type)
     p->items = 0;
     if (kind == RDB_KIND_STRING) return read_string(p);
     if (kind == RDB_KIND_STREAM) return rdb_read_stream(p, type);
-    return read_items(p, type) && rdb_end(p) && end_times(p);
+    return read_items(p, type) && rdb_end(p) && emit_field_ttls(p);
 }
 
 /* ---- records ---- */
@@ -418,14 +418,14 @@ static bool take_nothing(void *ctx, const struct rdb_command *c)
 }
 
 /* Reads it, and says nothing. */
-static bool pass_over(struct rdb_parse *p, uint8_t type)
+static bool skip_value(struct rdb_parse *p, uint8_t type)
 {
-    struct rdb_reading *to = p->to, nobody = {.take = take_nothing};
-    p->to = &nobody;
+    struct rdb_reading *to = p->to, discard = {.on_command = take_nothing};
+    p->to = &discard;
     bool good = read_value(p, type);
     p->to = to;
-    if (!good) memcpy(to->error, nobody.error, sizeof to->error);
-    to->left.expired++;
+    if (!good) memcpy(to->error, discard.error, sizeof to->error);
+    to->skipped.expired++;
     return good;
 }
 
@@ -433,23 +433,23 @@ static bool read_key(struct rdb_parse *p, uint8_t type)
 {
     struct bytes key = rdb_get_string(&p->in, &p->name);
     bool good;
-    if (!rdb_good(p, &p->in, "a key")) return false;
+    if (!rdb_check_reader(p, &p->in, "a key")) return false;
     p->key = key.size ? key : BYTES("");
     if (type == RDB_MODULE) {
         (void)rdb_get_length(&p->in);
         good = skip_module(p);
-        p->to->left.modules++;
+        p->to->skipped.modules++;
     } else if (is_expired(p)) {
-        good = pass_over(p, type);
+        good = skip_value(p, type);
     } else {
         good = read_value(p, type);
-        if (good && !p->items) p->to->left.empty++;
+        if (good && !p->items) p->to->skipped.empty++;
         if (good && p->items && p->expire_ms >= 0) {
             rdb_begin(p, "PEXPIREAT");
-            rdb_word_u64(p, (uint64_t)p->expire_ms);
+            rdb_arg_u64(p, (uint64_t)p->expire_ms);
             good = rdb_end(p);
         }
-        good = good && (!p->items || give(p, 0, NULL));
+        good = good && (!p->items || emit_command(p, 0, NULL));
     }
     p->key = (struct bytes){0};
     p->expire_ms = -1;
@@ -459,11 +459,11 @@ static bool read_key(struct rdb_parse *p, uint8_t type)
 static bool read_function(struct rdb_parse *p)
 {
     struct bytes code = get_string(p, 0);
-    if (!rdb_good(p, &p->in, "a library")) return false;
+    if (!rdb_check_reader(p, &p->in, "a library")) return false;
     p->kind = RDB_KIND_FUNCTION;
     rdb_begin(p, "FUNCTION LOAD");
-    rdb_word(p, code);
-    return rdb_end(p) && give(p, 0, NULL);
+    rdb_arg(p, code);
+    return rdb_end(p) && emit_command(p, 0, NULL);
 }
 
 static bool read_meta(struct rdb_parse *p)
@@ -474,9 +474,9 @@ static bool read_meta(struct rdb_parse *p)
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
         (void)reader_u32(&p->in);
         if (!skip_module(p)) return false;
-        p->to->left.meta++;
+        p->to->skipped.meta++;
     }
-    return rdb_good(p, &p->in, "what modules say of a key");
+    return rdb_check_reader(p, &p->in, "what modules say of a key");
 }
 
 static void expires(struct rdb_parse *p, uint64_t ms)
@@ -493,7 +493,7 @@ static bool read_record(struct rdb_parse *p, uint8_t code)
     case RDB_OP_FUNCTION_OLD: return rdb_fail(p, "functions of a candidate for Redis 7.0");
     case RDB_OP_MODULE:
         (void)rdb_get_length(r);
-        p->to->left.meta++;
+        p->to->skipped.meta++;
         return skip_module(p);
     case RDB_OP_SLOT: (void)rdb_get_length(r);  /* fall through */
     case RDB_OP_SIZES: (void)rdb_get_length(r); /* fall through */
@@ -505,7 +505,7 @@ static bool read_record(struct rdb_parse *p, uint8_t code)
     case RDB_OP_DATABASE: p->database = rdb_get_length(r); break;
     default: return read_key(p, code);
     }
-    return rdb_good(p, r, "what is said of keys");
+    return rdb_check_reader(p, r, "what is said of keys");
 }
 
 /* ---- the whole ---- */
@@ -513,14 +513,14 @@ static bool read_record(struct rdb_parse *p, uint8_t code)
 static void parse_begin(struct rdb_parse *p, struct bytes in, struct rdb_reading *to)
 {
     *p = (struct rdb_parse){
-        .in = reader_of(in), .begin = in.data, .to = to, .expire_ms = -1, .verb = ""};
-    to->left = (struct rdb_left){0};
+        .in = reader_of(in), .begin = in.data, .to = to, .expire_ms = -1, .command = ""};
+    to->skipped = (struct rdb_skipped){0};
     to->error[0] = 0;
 }
 
 static void parse_end(struct rdb_parse *p)
 {
-    struct buf *all[] = {&p->words, &p->times, &p->vector,  &p->name,
+    struct buf *all[] = {&p->args, &p->field_ttls, &p->vector,  &p->name,
                          &p->pack,  p->plain,  p->plain + 1};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) buf_deinit(all[i]);
 }
@@ -539,11 +539,11 @@ static uint32_t digits(struct bytes s)
 static uint32_t get_version(struct reader *r, char error[RDB_ERROR_MAX])
 {
     struct bytes head = reader_take(r, 9);
-    bool redis = bytes_begins(head, "REDIS"), valkey = bytes_begins(head, "VALKEY");
+    bool redis = bytes_starts_with(head, "REDIS"), valkey = bytes_starts_with(head, "VALKEY");
     size_t word = redis ? 5 : 6;
     uint32_t version = redis || valkey ? digits(bytes_of(head.data + word, head.size - word)) : 0;
-    bool sound = valkey == (version >= RDB_VALKEY);
-    if (!version || !sound)
+    bool valid = valkey == (version >= RDB_VALKEY);
+    if (!version || !valid)
         (void)snprintf(error, RDB_ERROR_MAX, "it is no dump of Redis's or Valkey's");
     else if (version > (valkey ? NEWEST_VALKEY : NEWEST_REDIS))
         (void)snprintf(error, RDB_ERROR_MAX, "its version, %u, is newer than is known here",
@@ -559,7 +559,7 @@ bool rdb_check(struct bytes file, char error[RDB_ERROR_MAX])
     uint32_t version = get_version(&r, error);
     if (!version) return false;
     if (version < CHECKED_FROM) return true;
-    if (reader_left(&r) < 9) {
+    if (reader_remaining(&r) < 9) {
         (void)snprintf(error, RDB_ERROR_MAX, "it ends after its head");
         return false;
     }
@@ -581,9 +581,9 @@ bool rdb_read(struct bytes file, struct rdb_reading *to)
     if (!p.version) return false;
     while (good && code != RDB_OP_END) {
         code = reader_u8(&p.in);
-        good = rdb_good(&p, &p.in, "the file") && (code == RDB_OP_END || read_record(&p, code));
+        good = rdb_check_reader(&p, &p.in, "the file") && (code == RDB_OP_END || read_record(&p, code));
     }
-    if (good && reader_left(&p.in) != (p.version < CHECKED_FROM ? 0 : 8))
+    if (good && reader_remaining(&p.in) != (p.version < CHECKED_FROM ? 0 : 8))
         good = rdb_fail(&p, "something else follows the dump");
     parse_end(&p);
     return good;
@@ -609,34 +609,34 @@ bool rdb_payload_read(struct bytes payload, struct bytes key, struct rdb_reading
     p.version = end[0] | (uint32_t)end[1] << 8;
     p.key = key.size ? key : BYTES("");
     uint8_t type = reader_u8(&p.in);
-    bool good = rdb_good(&p, &p.in, "the payload") && read_value(&p, type);
-    if (good && (reader_left(&p.in) || !p.items)) good = rdb_fail(&p, "it is none");
+    bool good = rdb_check_reader(&p, &p.in, "the payload") && read_value(&p, type);
+    if (good && (reader_remaining(&p.in) || !p.items)) good = rdb_fail(&p, "it is none");
     parse_end(&p);
     return good;
 }
 
 struct writing {
-    struct buf *out, words;
-    size_t most;
+    struct buf *out, args;
+    size_t max_bytes;
 };
 
 static bool write_command(void *ctx, const struct rdb_command *c)
 {
     struct writing *w = ctx;
-    buf_clear(&w->words);
-    for (uint32_t i = 0; i < c->count; i++) buf_blob(&w->words, c->word[i]);
-    if (c->count) buf_blob(w->out, buf_bytes(&w->words));
-    return w->out->size <= w->most;
+    buf_clear(&w->args);
+    for (uint32_t i = 0; i < c->count; i++) buf_blob(&w->args, c->arg[i]);
+    if (c->count) buf_blob(w->out, buf_bytes(&w->args));
+    return w->out->size <= w->max_bytes;
 }
 
-bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t most, struct buf *out,
+bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t max_bytes, struct buf *out,
                           char error[RDB_ERROR_MAX])
 {
-    struct writing w = {.out = out, .most = most};
-    struct rdb_reading r = {.now_ms = now_ms, .take = write_command, .ctx = &w};
+    struct writing w = {.out = out, .max_bytes = max_bytes};
+    struct rdb_reading r = {.now_ms = now_ms, .on_command = write_command, .ctx = &w};
     bool good = rdb_payload_read(payload, (struct bytes){0}, &r);
     const char *why = r.error[0] ? r.error : "it is larger than a value may be";
     if (!good) (void)snprintf(error, RDB_ERROR_MAX, "%s", why);
-    buf_deinit(&w.words);
+    buf_deinit(&w.args);
     return good;
 }

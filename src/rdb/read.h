@@ -32,12 +32,12 @@ struct rdb_command {
     uint64_t database;  /* SELECT */
     struct bytes key;   /* of functions: none */
     uint32_t count;     /* of words; 0: this was all of the key */
-    struct bytes *word; /* until take returns */
+    struct bytes *arg; /* until take returns */
     uint64_t at;        /* how much of the dump has been read */
 };
 
 /* What the dump holds and commands do not say. */
-struct rdb_left {
+struct rdb_skipped {
     uint64_t expired; /* keys whose time was over */
     uint64_t empty;   /* collections without items */
     uint64_t modules; /* values of modules */
@@ -46,9 +46,9 @@ struct rdb_left {
 
 struct rdb_reading {
     int64_t now_ms; /* what expired before is left out; 0: nothing is */
-    bool (*take)(void *ctx, const struct rdb_command *c); /* false: to stop */
+    bool (*on_command)(void *ctx, const struct rdb_command *c); /* false: to stop */
     void *ctx;
-    struct rdb_left left;      /* is set */
+    struct rdb_skipped skipped;      /* is set */
     char error[RDB_ERROR_MAX]; /* is set */
 };
 
@@ -63,7 +63,7 @@ bool rdb_payload_check(struct bytes payload);
 bool rdb_payload_read(struct bytes payload, struct bytes key, struct rdb_reading *r);
 /* The same as bytes, of `most` at most: each command a blob, in it its words as blobs, the key
  * being empty. */
-bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t most, struct buf *out,
+bool rdb_payload_commands(struct bytes payload, int64_t now_ms, size_t max_bytes, struct buf *out,
                           char error[RDB_ERROR_MAX]);
 
 #endif

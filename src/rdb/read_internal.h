@@ -21,10 +21,10 @@ struct rdb_parse {
     uint64_t items;    /* that it has had */
 
     /* the command under way */
-    const char *verb;
-    struct buf words; /* blobs, behind verb and key */
+    const char *command;
+    struct buf args; /* blobs, behind verb and key */
     uint32_t count;
-    struct buf times;  /* of fields: ms, name; blobs */
+    struct buf field_ttls;  /* of fields: ms, name; blobs */
     struct buf vector; /* struct bytes */
 
     struct buf name, plain[2], pack; /* strings that were compressed */
@@ -38,13 +38,13 @@ static inline bool rdb_is_valkey(const struct rdb_parse *p)
 /* Says where and why, once. False. */
 bool rdb_fail(struct rdb_parse *p, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* False: `what` is cut off or damaged. */
-bool rdb_good(struct rdb_parse *p, const struct reader *r, const char *what);
+bool rdb_check_reader(struct rdb_parse *p, const struct reader *r, const char *subject);
 
 /* A command on the key: begin, words, end. */
 void rdb_begin(struct rdb_parse *p, const char *verb);
-void rdb_word(struct rdb_parse *p, struct bytes s);
-void rdb_word_str(struct rdb_parse *p, const char *text);
-void rdb_word_u64(struct rdb_parse *p, uint64_t v);
+void rdb_arg(struct rdb_parse *p, struct bytes s);
+void rdb_arg_str(struct rdb_parse *p, const char *text);
+void rdb_arg_u64(struct rdb_parse *p, uint64_t v);
 bool rdb_end(struct rdb_parse *p); /* nothing, if it has no words */
 
 /* stream.c: a value of this type. */

@@ -54,12 +54,12 @@ static struct id raw_id(struct bytes s)
     return (struct id){be64_get(s.data), be64_get(s.data + 8)};
 }
 
-static void word_id(struct rdb_parse *p, struct id id)
+static void arg_id(struct rdb_parse *p, struct id id)
 {
     char text[48];
     int size = snprintf(text, sizeof text, "%llu-%llu", (unsigned long long)id.ms,
                         (unsigned long long)id.seq);
-    rdb_word(p, bytes_of(text, (size_t)size));
+    rdb_arg(p, bytes_of(text, (size_t)size));
 }
 
 /* ---- entries ---- */
@@ -75,11 +75,11 @@ static bool node_begin(struct rdb_parse *p, struct node *n)
 {
     int64_t count, deleted, zero;
     struct bytes id = rdb_get_string(&p->in, &p->plain[0]), name;
-    if (!rdb_good(p, &p->in, "a stream") || id.size != RDB_ID)
+    if (!rdb_check_reader(p, &p->in, "a stream") || id.size != RDB_ID)
         return rdb_fail(p, "a part of a stream has no id");
     n->id = raw_id(id);
     n->pack = rdb_pack_of(RDB_PACK_LISTPACK, rdb_get_string(&p->in, &p->pack));
-    if (!rdb_good(p, &p->in, "a stream")) return false;
+    if (!rdb_check_reader(p, &p->in, "a stream")) return false;
     (void)rdb_pack_number(&n->pack, &count);
     (void)rdb_pack_number(&n->pack, &deleted);
     (void)rdb_pack_number(&n->pack, &n->fields);
@@ -87,7 +87,7 @@ static bool node_begin(struct rdb_parse *p, struct node *n)
     for (int64_t i = 0; i < n->fields && rdb_pack_next(&n->pack, &name); i++) continue;
     (void)rdb_pack_number(&n->pack, &zero);
     if (n->fields < 0 || zero) n->pack.in.bad = true;
-    return rdb_good(p, &n->pack.in, "a part of a stream");
+    return rdb_check_reader(p, &n->pack.in, "a part of a stream");
 }
 
 static void entry_fields(struct rdb_parse *p, struct node *n, int64_t flags)
@@ -103,8 +103,8 @@ static void entry_fields(struct rdb_parse *p, struct node *n, int64_t flags)
             n->pack.in.bad = true;
             return;
         }
-        rdb_word(p, name);
-        rdb_word(p, value);
+        rdb_arg(p, name);
+        rdb_arg(p, value);
     }
     (void)rdb_pack_number(&n->pack, &items);
 }
@@ -119,9 +119,9 @@ static bool read_node(struct rdb_parse *p)
         (void)rdb_pack_number(&n.pack, &ms);
         (void)rdb_pack_number(&n.pack, &seq);
         rdb_begin(p, "XADD");
-        word_id(p, (struct id){n.id.ms + (uint64_t)ms, n.id.seq + (uint64_t)seq});
+        arg_id(p, (struct id){n.id.ms + (uint64_t)ms, n.id.seq + (uint64_t)seq});
         entry_fields(p, &n, flags);
-        if (!rdb_good(p, &n.pack.in, "an entry of a stream")) return false;
+        if (!rdb_check_reader(p, &n.pack.in, "an entry of a stream")) return false;
         if (flags & DELETED) continue;
         p->items++;
         if (!rdb_end(p)) return false;
@@ -139,9 +139,9 @@ static int by_id(const void *a, const void *b)
 static bool read_pending(struct rdb_parse *p, struct group *g)
 {
     uint64_t count = rdb_get_length(&p->in);
-    if (p->in.bad || count > reader_left(&p->in) / (RDB_ID + 8 + 1)) {
+    if (p->in.bad || count > reader_remaining(&p->in) / (RDB_ID + 8 + 1)) {
         p->in.bad = true;
-        return rdb_good(p, &p->in, "what is pending in a group");
+        return rdb_check_reader(p, &p->in, "what is pending in a group");
     }
     g->pending = mem_alloc((size_t)(count + 1) * sizeof *g->pending);
     for (; g->count < count; g->count++) {
@@ -153,7 +153,7 @@ static bool read_pending(struct rdb_parse *p, struct group *g)
         e->deliveries = rdb_get_length(&p->in);
     }
     if (g->count) qsort(g->pending, g->count, sizeof *g->pending, by_id);
-    return rdb_good(p, &p->in, "what is pending in a group");
+    return rdb_check_reader(p, &p->in, "what is pending in a group");
 }
 
 static bool claim(struct rdb_parse *p, const struct group *g, struct bytes consumer, struct id id)
@@ -163,16 +163,16 @@ static bool claim(struct rdb_parse *p, const struct group *g, struct bytes consu
                                        : NULL;
     if (!e) return rdb_fail(p, "a consumer has what is not pending in its group");
     rdb_begin(p, "XCLAIM");
-    rdb_word(p, g->name);
-    rdb_word(p, consumer);
-    rdb_word_str(p, "0");
-    word_id(p, id);
-    rdb_word_str(p, "TIME");
-    rdb_word_u64(p, e->ms);
-    rdb_word_str(p, "RETRYCOUNT");
-    rdb_word_u64(p, e->deliveries);
-    rdb_word_str(p, "FORCE");
-    rdb_word_str(p, "JUSTID");
+    rdb_arg(p, g->name);
+    rdb_arg(p, consumer);
+    rdb_arg_str(p, "0");
+    arg_id(p, id);
+    rdb_arg_str(p, "TIME");
+    rdb_arg_u64(p, e->ms);
+    rdb_arg_str(p, "RETRYCOUNT");
+    rdb_arg_u64(p, e->deliveries);
+    rdb_arg_str(p, "FORCE");
+    rdb_arg_str(p, "JUSTID");
     return rdb_end(p);
 }
 
@@ -182,17 +182,17 @@ static bool read_claims(struct rdb_parse *p, const struct group *g, struct bytes
         struct bytes id = reader_take(&p->in, RDB_ID);
         if (!p->in.bad && !claim(p, g, consumer, raw_id(id))) return false;
     }
-    return rdb_good(p, &p->in, "a consumer");
+    return rdb_check_reader(p, &p->in, "a consumer");
 }
 
 static bool read_consumer(struct rdb_parse *p, const struct group *g, uint8_t type)
 {
     struct bytes name = rdb_get_string(&p->in, &p->plain[1]);
     (void)reader_take(&p->in, type >= RDB_STREAM_3 ? 16 : 8); /* when it was seen */
-    if (!rdb_good(p, &p->in, "a consumer")) return false;
+    if (!rdb_check_reader(p, &p->in, "a consumer")) return false;
     rdb_begin(p, "XGROUP CREATECONSUMER");
-    rdb_word(p, g->name);
-    rdb_word(p, name);
+    rdb_arg(p, g->name);
+    rdb_arg(p, name);
     return rdb_end(p) && read_claims(p, g, name);
 }
 
@@ -201,13 +201,13 @@ static bool read_group(struct rdb_parse *p, uint8_t type)
     struct group g = {.name = rdb_get_string(&p->in, &p->plain[0])};
     struct id last = get_id(&p->in);
     uint64_t entries_read = type >= RDB_STREAM_2 ? rdb_get_length(&p->in) : UINT64_MAX;
-    if (!rdb_good(p, &p->in, "a group")) return false;
+    if (!rdb_check_reader(p, &p->in, "a group")) return false;
     rdb_begin(p, "XGROUP CREATE");
-    rdb_word(p, g.name);
-    word_id(p, last);
+    rdb_arg(p, g.name);
+    arg_id(p, last);
     if (entries_read <= INT64_MAX) { /* else nobody knows */
-        rdb_word_str(p, "ENTRIESREAD");
-        rdb_word_u64(p, entries_read);
+        rdb_arg_str(p, "ENTRIESREAD");
+        rdb_arg_u64(p, entries_read);
     }
     bool good = rdb_end(p) && read_pending(p, &g);
     for (uint64_t n = good ? rdb_get_length(&p->in) : 0; good && n && !p->in.bad; n--)
@@ -215,7 +215,7 @@ static bool read_group(struct rdb_parse *p, uint8_t type)
     /* What a consumer gave back (XNACK): XPENDING shows it with an empty name. */
     if (good && type >= RDB_STREAM_5) good = read_claims(p, &g, BYTES(""));
     mem_free(g.pending);
-    return good && rdb_good(p, &p->in, "a group");
+    return good && rdb_check_reader(p, &p->in, "a group");
 }
 
 /* ---- the whole ---- */
@@ -224,40 +224,40 @@ static bool read_group(struct rdb_parse *p, uint8_t type)
 static bool make_empty(struct rdb_parse *p)
 {
     rdb_begin(p, "XGROUP CREATE");
-    rdb_word_str(p, "0");
-    rdb_word_str(p, "0");
-    rdb_word_str(p, "MKSTREAM");
+    rdb_arg_str(p, "0");
+    rdb_arg_str(p, "0");
+    rdb_arg_str(p, "MKSTREAM");
     if (!rdb_end(p)) return false;
     rdb_begin(p, "XGROUP DESTROY");
-    rdb_word_str(p, "0");
+    rdb_arg_str(p, "0");
     return rdb_end(p);
 }
 
 static bool read_head(struct rdb_parse *p, uint8_t type)
 {
-    uint64_t count = rdb_get_length(&p->in), ever = count;
+    uint64_t count = rdb_get_length(&p->in), entries_added = count;
     struct id last = get_id(&p->in), deleted = {0};
     if (type >= RDB_STREAM_2) {
         (void)get_id(&p->in);
         deleted = get_id(&p->in);
-        ever = rdb_get_length(&p->in);
+        entries_added = rdb_get_length(&p->in);
     }
-    if (!rdb_good(p, &p->in, "a stream")) return false;
+    if (!rdb_check_reader(p, &p->in, "a stream")) return false;
     if (count != p->items) return rdb_fail(p, "a stream has not as many entries as it says");
     if (!count && !make_empty(p)) return false;
     p->items++; /* it is there, with entries or without */
     rdb_begin(p, "XSETID");
-    word_id(p, last);
-    rdb_word_str(p, "ENTRIESADDED");
-    rdb_word_u64(p, ever);
-    rdb_word_str(p, "MAXDELETEDID");
-    word_id(p, deleted);
+    arg_id(p, last);
+    rdb_arg_str(p, "ENTRIESADDED");
+    rdb_arg_u64(p, entries_added);
+    rdb_arg_str(p, "MAXDELETEDID");
+    arg_id(p, deleted);
     return rdb_end(p);
 }
 
 /* Ids that producers gave: two numbers; producers, and each: name, length, and each: id, id of the
  * entry; two numbers. No command says these. */
-static bool pass_over_producers(struct rdb_parse *p)
+static bool skip_producers(struct rdb_parse *p)
 {
     (void)rdb_get_length(&p->in), (void)rdb_get_length(&p->in);
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--) {
@@ -268,15 +268,15 @@ static bool pass_over_producers(struct rdb_parse *p)
         }
     }
     (void)rdb_get_length(&p->in), (void)rdb_get_length(&p->in);
-    return rdb_good(p, &p->in, "a stream");
+    return rdb_check_reader(p, &p->in, "a stream");
 }
 
 bool rdb_read_stream(struct rdb_parse *p, uint8_t type)
 {
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--)
         if (!read_node(p)) return false;
-    if (!rdb_good(p, &p->in, "a stream") || !read_head(p, type)) return false;
+    if (!rdb_check_reader(p, &p->in, "a stream") || !read_head(p, type)) return false;
     for (uint64_t n = rdb_get_length(&p->in); n && !p->in.bad; n--)
         if (!read_group(p, type)) return false;
-    return rdb_good(p, &p->in, "a stream") && (type < RDB_STREAM_4 || pass_over_producers(p));
+    return rdb_check_reader(p, &p->in, "a stream") && (type < RDB_STREAM_4 || skip_producers(p));
 }

@@ -36,12 +36,12 @@ static void settings_put(const struct ring_settings *s, struct buf *out)
     buf_varint(out, s->replicas);
     buf_varint(out, s->next_group);
     buf_varint(out, s->next_node);
-    buf_varint(out, s->grace_ms);
+    buf_varint(out, s->dead_node_timeout_ms);
     buf_varint(out, s->moves_max);
     buf_varint(out, s->split_keys);
     buf_varint(out, s->split_ops);
     buf_varint(out, s->merge_keys);
-    if (s->level) buf_u8(out, s->level), buf_u16(out, s->events);
+    if (s->cluster_version) buf_u8(out, s->cluster_version), buf_u16(out, s->events);
 }
 
 static void node_put(const struct ring_node *n, struct buf *out)
@@ -96,7 +96,7 @@ void ring_row_encode(const struct ring_row *row, struct buf *out)
     }
 }
 
-static void text(struct reader *r, char *to, size_t size)
+static void text_get(struct reader *r, char *to, size_t size)
 {
     struct bytes b = reader_blob(r);
     if (b.size >= size || (b.size && memchr(b.data, 0, b.size))) r->bad = true;
@@ -110,13 +110,13 @@ static void settings_get(struct reader *r, uint8_t version, struct ring_settings
     s->replicas = (uint32_t)reader_bounded(r, PAXOS_MEMBERS_MAX);
     s->next_group = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
     s->next_node = (uint16_t)reader_bounded(r, RING_NODES_MAX + 1);
-    s->grace_ms = (uint32_t)reader_bounded(r, UINT32_MAX);
+    s->dead_node_timeout_ms = (uint32_t)reader_bounded(r, UINT32_MAX);
     s->moves_max = (uint32_t)reader_bounded(r, RING_GROUPS_MAX);
     s->split_keys = reader_varint(r);
     s->split_ops = reader_varint(r);
     s->merge_keys = version > 1 ? reader_varint(r) : 0;
-    s->level = reader_left(r) ? reader_u8(r) : 0;
-    s->events = s->level ? reader_u16(r) : 0;
+    s->cluster_version = reader_remaining(r) ? reader_u8(r) : 0;
+    s->events = s->cluster_version ? reader_u16(r) : 0;
 }
 
 static void node_get(struct reader *r, struct ring_node *n)
@@ -130,10 +130,10 @@ static void node_get(struct reader *r, struct ring_node *n)
     n->disk = reader_u64(r);
     n->epoch = reader_varint(r);
     n->since_ms = (int64_t)reader_varint(r);
-    text(r, n->peer, sizeof n->peer);
-    text(r, n->client, sizeof n->client);
-    text(r, n->http, sizeof n->http);
-    text(r, n->zone, sizeof n->zone);
+    text_get(r, n->peer, sizeof n->peer);
+    text_get(r, n->client, sizeof n->client);
+    text_get(r, n->http, sizeof n->http);
+    text_get(r, n->zone, sizeof n->zone);
     if (n->id == 0 || n->state > RING_NODE_REMOVED || flags > (NODE_DRAINED | NODE_WITNESS))
         r->bad = true;
 }
@@ -186,5 +186,5 @@ bool ring_row_decode(struct bytes in, struct ring_row *row)
         break;
     default: return false;
     }
-    return !r.bad && reader_left(&r) == 0;
+    return !r.bad && reader_remaining(&r) == 0;
 }

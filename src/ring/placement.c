@@ -27,12 +27,12 @@
 
 #include <string.h>
 
-#define WORK_PER_SEAT 4
+#define WORK_PER_REPLICA 4
 #define CLIP_ROUNDS   16
 
 /* ---- memory ---- */
 
-static size_t room(size_t count, size_t size)
+static size_t aligned_size(size_t count, size_t size)
 {
     return (count * size + 7) & ~(size_t)7;
 }
@@ -40,38 +40,38 @@ static size_t room(size_t count, size_t size)
 static void *carve(uint8_t **at, size_t count, size_t size)
 {
     void *here = *at;
-    *at += room(count, size);
+    *at += aligned_size(count, size);
     return here;
 }
 
 size_t placement_scratch_size(size_t nodes, size_t groups)
 {
-    size_t seats = groups * PLACEMENT_REPLICAS_MAX, most = nodes > groups ? nodes : groups;
-    return levels_size(nodes) + room(nodes + 1, sizeof(struct levels_zone)) +
-           4 * room(nodes, sizeof(uint16_t)) + room(groups, sizeof(struct plan_group)) +
-           room(seats, sizeof(uint16_t)) + room(nodes, sizeof(uint32_t)) +
-           2 * room(seats, sizeof(uint32_t)) + room(most, sizeof(uint64_t)) +
-           room(nodes, sizeof(bool));
+    size_t replicas = groups * PLACEMENT_REPLICAS_MAX, most = nodes > groups ? nodes : groups;
+    return shares_size(nodes) + aligned_size(nodes + 1, sizeof(struct shares_zone)) +
+           4 * aligned_size(nodes, sizeof(uint16_t)) + aligned_size(groups, sizeof(struct plan_group)) +
+           aligned_size(replicas, sizeof(uint16_t)) + aligned_size(nodes, sizeof(uint32_t)) +
+           2 * aligned_size(replicas, sizeof(uint32_t)) + aligned_size(most, sizeof(uint64_t)) +
+           aligned_size(nodes, sizeof(bool));
 }
 
 static void lay_out(struct plan *pl, void *scratch)
 {
     size_t nodes = pl->in->node_count, groups = pl->in->group_count;
-    size_t seats = groups * PLACEMENT_REPLICAS_MAX;
+    size_t replicas = groups * PLACEMENT_REPLICAS_MAX;
     uint8_t *at = scratch;
-    levels_init(&pl->levels, nodes, carve(&at, levels_size(nodes), 1));
+    shares_init(&pl->shares, nodes, carve(&at, shares_size(nodes), 1));
     pl->zone = carve(&at, nodes + 1, sizeof *pl->zone);
     pl->zone_of = carve(&at, nodes, sizeof *pl->zone_of);
-    pl->zone_holding = carve(&at, nodes, sizeof *pl->zone_holding);
+    pl->zone_active = carve(&at, nodes, sizeof *pl->zone_active);
     pl->node_of = carve(&at, nodes, sizeof *pl->node_of);
     pl->place_of = carve(&at, nodes, sizeof *pl->place_of);
     pl->group = carve(&at, groups, sizeof *pl->group);
-    pl->seat = carve(&at, seats, sizeof *pl->seat);
+    pl->replica_place = carve(&at, replicas, sizeof *pl->replica_place);
     pl->head = carve(&at, nodes, sizeof *pl->head);
-    pl->next = carve(&at, seats, sizeof *pl->next);
-    pl->prev = carve(&at, seats, sizeof *pl->prev);
+    pl->next = carve(&at, replicas, sizeof *pl->next);
+    pl->prev = carve(&at, replicas, sizeof *pl->prev);
     pl->sorted = carve(&at, nodes > groups ? nodes : groups, sizeof *pl->sorted);
-    pl->mended = carve(&at, nodes, sizeof *pl->mended);
+    pl->rebalancing = carve(&at, nodes, sizeof *pl->rebalancing);
     ASSERT((size_t)(at - (uint8_t *)scratch) == placement_scratch_size(nodes, groups));
 }
 
@@ -110,7 +110,7 @@ static uint16_t place_of_node(const struct plan *pl, uint16_t id)
             high = middle;
     }
     bool found = low < pl->in->node_count && pl->in->nodes[low].id == id;
-    return found ? pl->place_of[low] : LEVELS_NONE;
+    return found ? pl->place_of[low] : SHARES_NONE;
 }
 
 static const struct placement_node *node_at(const struct plan *pl, uint16_t place)
@@ -118,15 +118,15 @@ static const struct placement_node *node_at(const struct plan *pl, uint16_t plac
     return &pl->in->nodes[pl->node_of[place]];
 }
 
-bool plan_node_holds(const struct plan *pl, uint16_t place)
+bool plan_node_is_active(const struct plan *pl, uint16_t place)
 {
-    return pl->levels.capacity[place] != 0;
+    return pl->shares.capacity[place] != 0;
 }
 
 /* As a place for data; a witness node is none. */
 static enum placement_role role_of(const struct plan *pl, uint16_t place)
 {
-    if (place == LEVELS_NONE || node_at(pl, place)->witness) return PLACEMENT_DEAD;
+    if (place == SHARES_NONE || node_at(pl, place)->witness) return PLACEMENT_DEAD;
     return (enum placement_role)node_at(pl, place)->role;
 }
 
@@ -137,48 +137,48 @@ static bool is_voter(const struct placement_group *g, uint16_t node)
     return false;
 }
 
-bool plan_seat_is_new(const struct plan *pl, uint32_t seat)
+bool plan_replica_is_new(const struct plan *pl, uint32_t replica)
 {
-    return !is_voter(&pl->in->groups[seat_group(seat)], node_at(pl, pl->seat[seat])->id);
+    return !is_voter(&pl->in->groups[plan_replica_group(replica)], node_at(pl, pl->replica_place[replica])->id);
 }
 
-static unsigned seats_in_zone(const struct plan *pl, uint32_t g, uint16_t zone)
+static unsigned replicas_in_zone(const struct plan *pl, uint32_t g, uint16_t zone)
 {
     unsigned count = 0;
     for (uint32_t i = 0; i < pl->group[g].count; i++)
-        count += pl->zone_of[pl->seat[seat_of(g, i)]] == zone;
+        count += pl->zone_of[pl->replica_place[plan_replica_of(g, i)]] == zone;
     return count;
 }
 
-bool plan_may_sit(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving)
+bool plan_may_place(const struct plan *pl, uint32_t g, uint16_t place, uint32_t leaving)
 {
     unsigned in_zone = 0;
     for (uint32_t i = 0; i < pl->group[g].count; i++) {
-        uint16_t at = pl->seat[seat_of(g, i)];
+        uint16_t at = pl->replica_place[plan_replica_of(g, i)];
         if (at == place) return false;
         in_zone += i != leaving && pl->zone_of[at] == pl->zone_of[place];
     }
     return in_zone < pl->group[g].spread;
 }
 
-void plan_link(struct plan *pl, uint32_t seat, uint16_t place)
+void plan_link(struct plan *pl, uint32_t replica, uint16_t place)
 {
     uint32_t first = pl->head[place];
-    pl->seat[seat] = place;
-    pl->prev[seat] = SEAT_NONE;
-    pl->next[seat] = first;
-    if (first != SEAT_NONE) pl->prev[first] = seat;
-    pl->head[place] = seat;
+    pl->replica_place[replica] = place;
+    pl->prev[replica] = PLAN_REPLICA_NONE;
+    pl->next[replica] = first;
+    if (first != PLAN_REPLICA_NONE) pl->prev[first] = replica;
+    pl->head[place] = replica;
 }
 
-void plan_unlink(struct plan *pl, uint32_t seat)
+void plan_unlink(struct plan *pl, uint32_t replica)
 {
-    uint32_t before = pl->prev[seat], after = pl->next[seat];
-    if (before != SEAT_NONE)
+    uint32_t before = pl->prev[replica], after = pl->next[replica];
+    if (before != PLAN_REPLICA_NONE)
         pl->next[before] = after;
     else
-        pl->head[pl->seat[seat]] = after;
-    if (after != SEAT_NONE) pl->prev[after] = before;
+        pl->head[pl->replica_place[replica]] = after;
+    if (after != PLAN_REPLICA_NONE) pl->prev[after] = before;
 }
 
 /* ---- nodes, zones ---- */
@@ -197,21 +197,21 @@ static void index_nodes(struct plan *pl)
         uint16_t i = (uint16_t)pl->sorted[p];
         bool first = p == 0 || pl->sorted[p - 1] >> 16 != pl->sorted[p] >> 16;
         if (first) {
-            pl->zone_holding[pl->zone_count] = 0;
-            pl->zone[pl->zone_count++] = (struct levels_zone){.first = (uint16_t)p};
+            pl->zone_active[pl->zone_count] = 0;
+            pl->zone[pl->zone_count++] = (struct shares_zone){.first = (uint16_t)p};
         }
         pl->zone[pl->zone_count - 1].end = (uint16_t)(p + 1);
         pl->zone_of[p] = (uint16_t)(pl->zone_count - 1);
         pl->node_of[p] = i;
         pl->place_of[i] = (uint16_t)p;
-        pl->head[p] = SEAT_NONE;
-        pl->mended[p] = false;
-        if (nodes[i].role != PLACEMENT_HOLDS) continue;
+        pl->head[p] = PLAN_REPLICA_NONE;
+        pl->rebalancing[p] = false;
+        if (nodes[i].role != PLACEMENT_ACTIVE) continue;
         pl->witnesses += nodes[i].witness;
         if (nodes[i].witness) continue;
-        pl->levels.capacity[p] = nodes[i].capacity ? nodes[i].capacity : 1;
-        pl->holding++;
-        pl->holding_zones += pl->zone_holding[pl->zone_count - 1]++ == 0;
+        pl->shares.capacity[p] = nodes[i].capacity ? nodes[i].capacity : 1;
+        pl->active++;
+        pl->active_zones += pl->zone_active[pl->zone_count - 1]++ == 0;
     }
 }
 
@@ -220,13 +220,13 @@ struct spread {
     size_t fits[PLACEMENT_REPLICAS_MAX + 1];
 };
 
-static struct spread spread_of_holding(const struct plan *pl)
+static struct spread spread_of_active(const struct plan *pl)
 {
     struct spread s = {0};
     for (size_t z = 0; z < pl->zone_count; z++) {
-        size_t holding = pl->zone_holding[z];
+        size_t active = pl->zone_active[z];
         for (size_t most = 1; most <= PLACEMENT_REPLICAS_MAX; most++)
-            s.fits[most] += holding < most ? holding : most;
+            s.fits[most] += active < most ? active : most;
     }
     return s;
 }
@@ -237,37 +237,37 @@ static uint8_t spread_for(const struct plan *pl, const struct spread *s, uint32_
     const struct plan_group *group = &pl->group[g];
     for (uint8_t most = 1; most < PLACEMENT_REPLICAS_MAX; most++) {
         size_t fits = s->fits[most];
-        for (uint32_t i = 0; i < group->keeps; i++) {
-            uint16_t zone = pl->zone_of[pl->seat[seat_of(g, i)]];
+        for (uint32_t i = 0; i < group->down; i++) {
+            uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
             unsigned before = 0;
-            for (uint32_t j = 0; j < i; j++) before += pl->zone_of[pl->seat[seat_of(g, j)]] == zone;
-            fits += pl->zone_holding[zone] + before < most;
+            for (uint32_t j = 0; j < i; j++) before += pl->zone_of[pl->replica_place[plan_replica_of(g, j)]] == zone;
+            fits += pl->zone_active[zone] + before < most;
         }
-        if (fits >= group->want) return most;
+        if (fits >= group->desired) return most;
     }
     return PLACEMENT_REPLICAS_MAX;
 }
 
 /* ---- 1. keep ---- */
 
-static void give_up(struct plan *pl, uint32_t g, uint32_t index)
+static void remove_replica(struct plan *pl, uint32_t g, uint32_t index)
 {
     struct plan_group *group = &pl->group[g];
     ASSERT(index < group->count);
-    if (index < group->keeps) group->keeps--;
+    if (index < group->down) group->down--;
     for (uint32_t i = index + 1; i < group->count; i++)
-        pl->seat[seat_of(g, i - 1)] = pl->seat[seat_of(g, i)];
+        pl->replica_place[plan_replica_of(g, i - 1)] = pl->replica_place[plan_replica_of(g, i)];
     group->count--;
 }
 
 /* Seats the group's voters of one role. */
-static void seat_voters(struct plan *pl, uint32_t g, enum placement_role role)
+static void add_voters(struct plan *pl, uint32_t g, enum placement_role role)
 {
     const struct placement_group *now = &pl->in->groups[g];
     struct plan_group *group = &pl->group[g];
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
-        if (role_of(pl, place) == role) pl->seat[seat_of(g, group->count++)] = place;
+        if (role_of(pl, place) == role) pl->replica_place[plan_replica_of(g, group->count++)] = place;
     }
 }
 
@@ -278,19 +278,19 @@ static void keep_group(struct plan *pl, const struct spread *s, uint32_t g)
     ASSERT(now->count <= PLACEMENT_REPLICAS_MAX);
     ASSERT(g == 0 || pl->in->groups[g - 1].id < now->id);
     *group = (struct plan_group){0};
-    seat_voters(pl, g, PLACEMENT_LEAVES);
-    group->leaving = group->count;
+    add_voters(pl, g, PLACEMENT_DRAINING);
+    group->draining = group->count;
     group->count = 0;
-    seat_voters(pl, g, PLACEMENT_KEEPS);
-    group->keeps = group->count;
-    seat_voters(pl, g, PLACEMENT_HOLDS);
+    add_voters(pl, g, PLACEMENT_DOWN);
+    group->down = group->count;
+    add_voters(pl, g, PLACEMENT_ACTIVE);
     for (uint32_t i = 0; i < group->count; i++)
-        for (uint32_t j = 0; j < i; j++) ASSERT(pl->seat[seat_of(g, i)] != pl->seat[seat_of(g, j)]);
-    group->lost = now->count && !group->count && !group->leaving;
+        for (uint32_t j = 0; j < i; j++) ASSERT(pl->replica_place[plan_replica_of(g, i)] != pl->replica_place[plan_replica_of(g, j)]);
+    group->lost = now->count && !group->count && !group->draining;
     if (group->lost) return;
-    size_t most = pl->holding + group->keeps, wanted = pl->in->options.replicas;
-    group->want = (uint8_t)(wanted < most ? wanted : most);
-    while (group->keeps && group->count > group->want) give_up(pl, g, 0);
+    size_t most = pl->active + group->down, wanted = pl->in->options.replicas;
+    group->desired = (uint8_t)(wanted < most ? wanted : most);
+    while (group->down && group->count > group->desired) remove_replica(pl, g, 0);
     group->spread = spread_for(pl, s, g);
 }
 
@@ -329,30 +329,30 @@ static void weigh(struct plan *pl)
         const struct placement_group *now = &pl->in->groups[g];
         size_t n = pl->group_count;
         pl->group[g].weight = mix(&t, now, n, o->size_part, o->load_part, o->count_part);
-        pl->group[g].lead = mix(&t, now, n, 0, o->load_part, o->count_part);
+        pl->group[g].leader_weight = mix(&t, now, n, 0, o->load_part, o->count_part);
     }
 }
 
 /* Each node's share, for the weights as they are. */
-static void share_out(struct plan *pl)
+static void compute_shares(struct plan *pl)
 {
     uint64_t total = 0, all = 0, spread = 0;
     for (uint32_t g = 0; g < pl->group_count; g++) {
         const struct plan_group *group = &pl->group[g];
         if (group->lost) continue;
         all += group->weight;
-        total += group->weight * (uint64_t)(group->want - group->keeps);
+        total += group->weight * (uint64_t)(group->desired - group->down);
         spread += group->weight * group->spread;
     }
     for (size_t z = 0; z < pl->zone_count; z++) pl->zone[z].limit = spread;
     for (uint32_t g = 0; g < pl->group_count; g++)
-        for (uint32_t i = 0; i < pl->group[g].keeps; i++) {
-            struct levels_zone *z = &pl->zone[pl->zone_of[pl->seat[seat_of(g, i)]]];
+        for (uint32_t i = 0; i < pl->group[g].down; i++) {
+            struct shares_zone *z = &pl->zone[pl->zone_of[pl->replica_place[plan_replica_of(g, i)]]];
             z->limit -= z->limit < pl->group[g].weight ? z->limit : pl->group[g].weight;
         }
     for (uint32_t p = 0; p < pl->place_count; p++)
-        pl->levels.limit[p] = plan_node_holds(pl, (uint16_t)p) ? all : 0;
-    levels_share_out(&pl->levels, pl->zone, pl->zone_count, total);
+        pl->shares.limit[p] = plan_node_is_active(pl, (uint16_t)p) ? all : 0;
+    shares_compute_targets(&pl->shares, pl->zone, pl->zone_count, total);
 }
 
 /* A hair more is not too much: where every node has every group, one is a whole share. */
@@ -363,7 +363,7 @@ bool plan_clip(uint64_t *weight, uint64_t largest)
     return true;
 }
 
-void plan_share_out_and_clip(struct plan *pl, void (*shares)(struct plan *),
+void plan_compute_shares_and_clip(struct plan *pl, void (*shares)(struct plan *),
                              bool (*clips)(struct plan_group *, uint64_t))
 {
     bool clipped = true;
@@ -371,8 +371,8 @@ void plan_share_out_and_clip(struct plan *pl, void (*shares)(struct plan *),
         shares(pl);
         uint64_t largest = 1;
         for (uint32_t p = 0; p < pl->place_count; p++)
-            if (plan_node_holds(pl, (uint16_t)p) && pl->levels.target[p] > largest)
-                largest = pl->levels.target[p];
+            if (plan_node_is_active(pl, (uint16_t)p) && pl->shares.target[p] > largest)
+                largest = pl->shares.target[p];
         clipped = false;
         for (uint32_t g = 0; g < pl->group_count; g++) clipped |= clips(&pl->group[g], largest);
     }
@@ -387,14 +387,14 @@ static bool clip(struct plan_group *group, uint64_t largest)
 
 static void keep(struct plan *pl)
 {
-    struct spread s = spread_of_holding(pl);
+    struct spread s = spread_of_active(pl);
     for (uint32_t g = 0; g < pl->group_count; g++) keep_group(pl, &s, g);
     weigh(pl);
-    if (pl->holding) plan_share_out_and_clip(pl, share_out, clip);
+    if (pl->active) plan_compute_shares_and_clip(pl, compute_shares, clip);
     for (uint32_t g = 0; g < pl->group_count; g++)
         for (uint32_t i = 0; i < pl->group[g].count; i++)
-            pl->levels.load[pl->seat[seat_of(g, i)]] += pl->group[g].weight;
-    levels_rebuild(&pl->levels);
+            pl->shares.load[pl->replica_place[plan_replica_of(g, i)]] += pl->group[g].weight;
+    shares_rebuild(&pl->shares);
     pl->sum->imbalance_before = plan_imbalance(pl);
 }
 
@@ -402,23 +402,23 @@ static void keep(struct plan *pl)
 
 /* Which holding seat to give up, in `zone` or (LEVELS_NONE) anywhere: one in a crowded zone before
  * others, not the leader if another will do, on the fullest node. The group's count: none. */
-static uint32_t seat_to_give_up(const struct plan *pl, uint32_t g, uint16_t zone)
+static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zone)
 {
     const struct plan_group *group = &pl->group[g];
     uint32_t best = group->count;
     unsigned best_crowd = 0;
     bool best_leads = false;
-    for (uint32_t i = group->keeps; i < group->count; i++) {
-        uint16_t p = pl->seat[seat_of(g, i)];
-        if (zone != LEVELS_NONE && pl->zone_of[p] != zone) continue;
-        unsigned crowd = seats_in_zone(pl, g, pl->zone_of[p]);
+    for (uint32_t i = group->down; i < group->count; i++) {
+        uint16_t p = pl->replica_place[plan_replica_of(g, i)];
+        if (zone != SHARES_NONE && pl->zone_of[p] != zone) continue;
+        unsigned crowd = replicas_in_zone(pl, g, pl->zone_of[p]);
         if (crowd <= group->spread) crowd = 0;
         bool leads = node_at(pl, p)->id == pl->in->groups[g].leader;
         bool better = best == group->count || crowd > best_crowd;
         if (!better && crowd == best_crowd)
             better = leads != best_leads
                          ? best_leads
-                         : pl->levels.rank[p] > pl->levels.rank[pl->seat[seat_of(g, best)]];
+                         : pl->shares.rank[p] > pl->shares.rank[pl->replica_place[plan_replica_of(g, best)]];
         if (!better) continue;
         best = i;
         best_crowd = crowd;
@@ -427,24 +427,24 @@ static uint32_t seat_to_give_up(const struct plan *pl, uint32_t g, uint16_t zone
     return best;
 }
 
-static void trim_seat(struct plan *pl, uint32_t g, uint32_t index)
+static void trim_replica(struct plan *pl, uint32_t g, uint32_t index)
 {
-    uint16_t place = pl->seat[seat_of(g, index)];
-    levels_set(&pl->levels, place, pl->levels.load[place] - pl->group[g].weight);
-    give_up(pl, g, index);
+    uint16_t place = pl->replica_place[plan_replica_of(g, index)];
+    shares_set_load(&pl->shares, place, pl->shares.load[place] - pl->group[g].weight);
+    remove_replica(pl, g, index);
 }
 
 static void trim(struct plan *pl)
 {
     for (uint32_t g = 0; g < pl->group_count; g++) {
         struct plan_group *group = &pl->group[g];
-        while (group->count > group->want) trim_seat(pl, g, seat_to_give_up(pl, g, LEVELS_NONE));
+        while (group->count > group->desired) trim_replica(pl, g, replica_to_remove(pl, g, SHARES_NONE));
         for (uint32_t i = 0; i < group->count; i++) {
-            uint16_t zone = pl->zone_of[pl->seat[seat_of(g, i)]];
-            if (seats_in_zone(pl, g, zone) <= group->spread) continue;
-            uint32_t index = seat_to_give_up(pl, g, zone);
+            uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
+            if (replicas_in_zone(pl, g, zone) <= group->spread) continue;
+            uint32_t index = replica_to_remove(pl, g, zone);
             if (index == group->count) continue; /* all of them are down, and stay */
-            trim_seat(pl, g, index);
+            trim_replica(pl, g, index);
             i = UINT32_MAX; /* from the start */
         }
     }
@@ -476,12 +476,12 @@ static struct ranges forbidden(const struct plan *pl, uint32_t g)
 {
     struct ranges r = {0};
     for (uint32_t i = 0; i < pl->group[g].count; i++) {
-        uint16_t zone = pl->zone_of[pl->seat[seat_of(g, i)]];
-        if (seats_in_zone(pl, g, zone) >= pl->group[g].spread)
+        uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
+        if (replicas_in_zone(pl, g, zone) >= pl->group[g].spread)
             add_range(&r, pl->zone[zone].first, pl->zone[zone].end);
     }
     for (uint32_t i = 0; i < pl->group[g].count; i++) {
-        uint16_t p = pl->seat[seat_of(g, i)];
+        uint16_t p = pl->replica_place[plan_replica_of(g, i)];
         add_range(&r, p, p + 1u);
     }
     return r;
@@ -490,24 +490,24 @@ static struct ranges forbidden(const struct plan *pl, uint32_t g)
 static uint16_t emptiest_for(const struct plan *pl, uint32_t g)
 {
     struct ranges r = forbidden(pl, g);
-    uint16_t best = LEVELS_NONE;
+    uint16_t best = SHARES_NONE;
     uint32_t from = 0;
     for (unsigned i = 0; i < r.count; i++) {
-        best = levels_lower(&pl->levels, best, levels_lowest(&pl->levels, from, r.first[i]));
+        best = shares_lower(&pl->shares, best, shares_lowest(&pl->shares, from, r.first[i]));
         from = r.end[i];
     }
-    return levels_lower(&pl->levels, best, levels_lowest(&pl->levels, from, pl->place_count));
+    return shares_lower(&pl->shares, best, shares_lowest(&pl->shares, from, pl->place_count));
 }
 
 static void fill_group(struct plan *pl, uint32_t g)
 {
     struct plan_group *group = &pl->group[g];
-    while (group->count < group->want) {
+    while (group->count < group->desired) {
         uint16_t place = emptiest_for(pl, g);
-        ASSERT(place != LEVELS_NONE); /* by the choice of want and spread */
-        ASSERT(plan_may_sit(pl, g, place, group->count));
-        pl->seat[seat_of(g, group->count++)] = place;
-        levels_set(&pl->levels, place, pl->levels.load[place] + group->weight);
+        ASSERT(place != SHARES_NONE); /* by the choice of want and spread */
+        ASSERT(plan_may_place(pl, g, place, group->count));
+        pl->replica_place[plan_replica_of(g, group->count++)] = place;
+        shares_set_load(&pl->shares, place, pl->shares.load[place] + group->weight);
     }
 }
 
@@ -515,13 +515,13 @@ static void fill(struct plan *pl)
 {
     size_t count = 0;
     for (uint32_t g = 0; g < pl->group_count; g++)
-        if (pl->group[g].count < pl->group[g].want)
+        if (pl->group[g].count < pl->group[g].desired)
             pl->sorted[count++] = (PLACEMENT_WEIGHT_ALL - pl->group[g].weight) << 20 | g;
     plan_sort(pl->sorted, count);
     for (size_t i = 0; i < count; i++) fill_group(pl, (uint32_t)(pl->sorted[i] & 0xfffff));
     for (uint32_t g = 0; g < pl->group_count; g++)
         for (uint32_t i = 0; i < pl->group[g].count; i++)
-            plan_link(pl, seat_of(g, i), pl->seat[seat_of(g, i)]);
+            plan_link(pl, plan_replica_of(g, i), pl->replica_place[plan_replica_of(g, i)]);
 }
 
 /* ---- witnesses (R8) ---- */
@@ -533,15 +533,15 @@ static uint16_t witness_for(const struct plan *pl, uint32_t g)
     uint16_t leaving = 0;
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
-        if (place == LEVELS_NONE || !node_at(pl, place)->witness) continue;
+        if (place == SHARES_NONE || !node_at(pl, place)->witness) continue;
         uint8_t role = node_at(pl, place)->role;
-        if (role == PLACEMENT_HOLDS || role == PLACEMENT_KEEPS) return now->node[i];
-        if (role == PLACEMENT_LEAVES) leaving = now->node[i];
+        if (role == PLACEMENT_ACTIVE || role == PLACEMENT_DOWN) return now->node[i];
+        if (role == PLACEMENT_DRAINING) leaving = now->node[i];
     }
     size_t skip = pl->witnesses ? now->id % pl->witnesses : 0;
     for (size_t i = 0; pl->witnesses && i < pl->in->node_count; i++) {
         const struct placement_node *node = &pl->in->nodes[i];
-        if (node->witness && node->role == PLACEMENT_HOLDS && skip-- == 0) return node->id;
+        if (node->witness && node->role == PLACEMENT_ACTIVE && skip-- == 0) return node->id;
     }
     return leaving;
 }
@@ -553,7 +553,7 @@ static uint16_t witness_beside(const struct plan *pl, uint32_t g, unsigned count
 }
 
 /* How many replicas with data the group shall have: one that a witness stands for is not missed. */
-static unsigned data_wanted(const struct plan *pl, uint32_t g)
+static unsigned data_replicas_desired(const struct plan *pl, uint32_t g)
 {
     unsigned replicas = pl->in->options.replicas, count = pl->group[g].count;
     return replicas - (count + 1 == replicas && witness_beside(pl, g, count));
@@ -562,24 +562,24 @@ static unsigned data_wanted(const struct plan *pl, uint32_t g)
 /* ---- what had to move; how well it went ---- */
 
 /* Between trim and fill: see weight_minimum in placement.h. */
-static void note_minimum(struct plan *pl)
+static void summarize_minimum(struct plan *pl)
 {
-    uint64_t holes = 0, founding = 0, lack = 0, excess = 0;
+    uint64_t holes = 0, initial = 0, lack = 0, excess = 0;
     for (uint32_t g = 0; g < pl->group_count; g++) {
         const struct plan_group *group = &pl->group[g];
-        uint64_t missing = group->weight * (uint64_t)(group->want - group->count);
-        *(pl->in->groups[g].count ? &holes : &founding) += missing;
+        uint64_t missing = group->weight * (uint64_t)(group->desired - group->count);
+        *(pl->in->groups[g].count ? &holes : &initial) += missing;
     }
     for (uint32_t p = 0; p < pl->place_count; p++) {
-        const struct levels *l = &pl->levels;
-        if (!plan_node_holds(pl, (uint16_t)p)) continue;
-        if (levels_deviation(l, (uint16_t)p, l->load[p]) <= pl->tolerance) continue;
+        const struct shares *l = &pl->shares;
+        if (!plan_node_is_active(pl, (uint16_t)p)) continue;
+        if (shares_deviation(l, (uint16_t)p, l->load[p]) <= pl->tolerance) continue;
         if (l->load[p] < l->target[p])
             lack += l->target[p] - l->load[p];
         else
             excess += l->load[p] - l->target[p];
     }
-    lack -= lack < founding ? lack : founding;
+    lack -= lack < initial ? lack : initial;
     uint64_t least = holes > lack ? holes : lack;
     pl->sum->weight_minimum = least > excess ? least : excess;
 }
@@ -588,27 +588,27 @@ uint32_t plan_imbalance(const struct plan *pl)
 {
     uint64_t worst = 0;
     for (uint32_t p = 0; p < pl->place_count; p++) {
-        if (!plan_node_holds(pl, (uint16_t)p)) continue;
-        uint64_t d = levels_deviation(&pl->levels, (uint16_t)p, pl->levels.load[p]);
+        if (!plan_node_is_active(pl, (uint16_t)p)) continue;
+        uint64_t d = shares_deviation(&pl->shares, (uint16_t)p, pl->shares.load[p]);
         if (d > worst) worst = d;
     }
-    if (worst >= UINT32_MAX / 1000 * LEVEL_ONE) return UINT32_MAX;
-    return (uint32_t)((worst * 1000 + LEVEL_ONE / 2) / LEVEL_ONE);
+    if (worst >= UINT32_MAX / 1000 * SHARES_FILL_ONE) return UINT32_MAX;
+    return (uint32_t)((worst * 1000 + SHARES_FILL_ONE / 2) / SHARES_FILL_ONE);
 }
 
-static void note_group(struct plan *pl, uint32_t g)
+static void summarize_group(struct plan *pl, uint32_t g)
 {
     const struct plan_group *group = &pl->group[g];
     struct placement_summary *sum = pl->sum;
     bool crowded = false;
     for (uint32_t i = 0; i < group->count; i++) {
-        crowded |= seats_in_zone(pl, g, pl->zone_of[pl->seat[seat_of(g, i)]]) > 1;
-        if (!pl->in->groups[g].count || !plan_seat_is_new(pl, seat_of(g, i))) continue;
+        crowded |= replicas_in_zone(pl, g, pl->zone_of[pl->replica_place[plan_replica_of(g, i)]]) > 1;
+        if (!pl->in->groups[g].count || !plan_replica_is_new(pl, plan_replica_of(g, i))) continue;
         sum->replicas_moved++;
         sum->size_moved += pl->in->groups[g].size;
         sum->weight_moved += group->weight;
     }
-    sum->groups_short += group->want < data_wanted(pl, g) && !group->lost;
+    sum->groups_under_replicated += group->desired < data_replicas_desired(pl, g) && !group->lost;
     sum->groups_crowded += crowded;
     sum->groups_heavy += group->heavy;
     sum->groups_lost += group->lost;
@@ -622,11 +622,11 @@ static void add_target(const struct placement_group *now, struct placement_targe
     t->node[t->count++] = node;
 }
 
-bool plan_leaving_leader_stays(const struct plan *pl, uint32_t g)
+bool plan_draining_leader_stays(const struct plan *pl, uint32_t g)
 {
     const struct placement_group *now = &pl->in->groups[g];
-    return pl->group[g].count < data_wanted(pl, g) && is_voter(now, now->leader) &&
-           role_of(pl, place_of_node(pl, now->leader)) == PLACEMENT_LEAVES;
+    return pl->group[g].count < data_replicas_desired(pl, g) && is_voter(now, now->leader) &&
+           role_of(pl, place_of_node(pl, now->leader)) == PLACEMENT_DRAINING;
 }
 
 /* Voters that stay in the order given; leaving ones, a leader before others, as long as replicas
@@ -635,17 +635,17 @@ static void write_kept(struct plan *pl, uint32_t g, struct placement_target *t)
 {
     const struct placement_group *now = &pl->in->groups[g];
     const struct plan_group *group = &pl->group[g];
-    unsigned wanting = data_wanted(pl, g) - group->count;
-    bool leader_stays = plan_leaving_leader_stays(pl, g);
-    pl->sum->groups_stay += group->leaving && wanting;
-    wanting -= leader_stays;
+    unsigned missing = data_replicas_desired(pl, g) - group->count;
+    bool leader_stays = plan_draining_leader_stays(pl, g);
+    pl->sum->groups_drain_blocked += group->draining && missing;
+    missing -= leader_stays;
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
         bool kept = leader_stays && now->node[i] == now->leader;
-        for (uint32_t j = 0; j < group->count; j++) kept |= pl->seat[seat_of(g, j)] == place;
-        if (!kept && wanting && role_of(pl, place) == PLACEMENT_LEAVES) {
+        for (uint32_t j = 0; j < group->count; j++) kept |= pl->replica_place[plan_replica_of(g, j)] == place;
+        if (!kept && missing && role_of(pl, place) == PLACEMENT_DRAINING) {
             kept = true;
-            wanting--;
+            missing--;
         }
         if (kept) add_target(now, t, now->node[i]);
     }
@@ -654,13 +654,13 @@ static void write_kept(struct plan *pl, uint32_t g, struct placement_target *t)
 static uint16_t leader_of(const struct plan *pl, uint32_t g, const struct placement_target *t)
 {
     const struct plan_group *group = &pl->group[g];
-    if (group->leader < group->count) return node_at(pl, pl->seat[seat_of(g, group->leader)])->id;
+    if (group->leader < group->count) return node_at(pl, pl->replica_place[plan_replica_of(g, group->leader)])->id;
     uint16_t found = 0; /* only leaving voters can lead: the present one, else the first */
     for (unsigned i = t->count; i-- > 0;)
-        if (role_of(pl, place_of_node(pl, t->node[i])) == PLACEMENT_LEAVES) found = t->node[i];
+        if (role_of(pl, place_of_node(pl, t->node[i])) == PLACEMENT_DRAINING) found = t->node[i];
     for (unsigned i = 0; i < t->count; i++)
         if (t->node[i] == pl->in->groups[g].leader &&
-            role_of(pl, place_of_node(pl, t->node[i])) == PLACEMENT_LEAVES)
+            role_of(pl, place_of_node(pl, t->node[i])) == PLACEMENT_DRAINING)
             found = t->node[i];
     return found;
 }
@@ -678,8 +678,8 @@ static void write_target(struct plan *pl, uint32_t g, struct placement_target *t
     }
     write_kept(pl, g, t);
     for (uint32_t i = 0; i < group->count; i++)
-        if (plan_seat_is_new(pl, seat_of(g, i)))
-            add_target(now, t, node_at(pl, pl->seat[seat_of(g, i)])->id);
+        if (plan_replica_is_new(pl, plan_replica_of(g, i)))
+            add_target(now, t, node_at(pl, pl->replica_place[plan_replica_of(g, i)])->id);
     uint16_t witness = witness_beside(pl, g, t->count);
     if (witness) add_target(now, t, witness);
     t->changed |= t->count != now->count;
@@ -698,18 +698,18 @@ void placement_plan(const struct placement_input *in, void *scratch,
                       .sum = summary,
                       .group_count = (uint32_t)in->group_count,
                       .place_count = (uint16_t)in->node_count,
-                      .tolerance = in->options.tolerance_permille * LEVEL_ONE / 1000,
-                      .work = WORK_PER_SEAT * (in->group_count * in->options.replicas + 64)};
+                      .tolerance = in->options.tolerance_permille * SHARES_FILL_ONE / 1000,
+                      .work = WORK_PER_REPLICA * (in->group_count * in->options.replicas + 64)};
     pl.goal = pl.tolerance / 2;
     lay_out(&pl, scratch);
     index_nodes(&pl);
     keep(&pl);
     trim(&pl);
-    note_minimum(&pl);
+    summarize_minimum(&pl);
     fill(&pl);
     plan_balance(&pl);
     summary->imbalance_after = plan_imbalance(&pl);
-    for (uint32_t g = 0; g < pl.group_count; g++) note_group(&pl, g);
+    for (uint32_t g = 0; g < pl.group_count; g++) summarize_group(&pl, g);
     plan_leaders(&pl);
     for (uint32_t g = 0; g < pl.group_count; g++) write_target(&pl, g, &targets[g]);
 }

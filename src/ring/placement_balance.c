@@ -10,12 +10,12 @@
 #include "ring/placement_impl.h"
 
 /* Partners looked at in one step, at most, anywhere and again in the node's own zone. */
-#define PARTNERS 16
+#define PARTNERS_MAX 16
 /* Steps that help less than this are not worth a replica's copying. */
-#define GAIN_LEAST (LEVEL_ONE / 1024)
+#define GAIN_MIN (SHARES_FILL_ONE / 1024)
 /* An exchange shifts at least this part of what it copies: or two groups of nearly one size would
  * change places with every key that makes the other one the larger (seed 70413). */
-#define EXCHANGE_WORTH 8
+#define EXCHANGE_COPY_FACTOR_MAX 8
 
 static uint64_t larger(uint64_t a, uint64_t b)
 {
@@ -24,13 +24,13 @@ static uint64_t larger(uint64_t a, uint64_t b)
 
 bool plan_is_over(const struct plan *pl, uint16_t place)
 {
-    return pl->levels.level[place] > LEVEL_ONE;
+    return pl->shares.fill[place] > SHARES_FILL_ONE;
 }
 
 static uint64_t deviation(const struct plan *pl, uint16_t place)
 {
-    uint64_t level = pl->levels.level[place];
-    return level > LEVEL_ONE ? level - LEVEL_ONE : LEVEL_ONE - level;
+    uint64_t fill = pl->shares.fill[place];
+    return fill > SHARES_FILL_ONE ? fill - SHARES_FILL_ONE : SHARES_FILL_ONE - fill;
 }
 
 bool plan_is_unharmed(const struct plan *pl, uint16_t partner, uint64_t then)
@@ -38,27 +38,27 @@ bool plan_is_unharmed(const struct plan *pl, uint16_t partner, uint64_t then)
     return then <= larger(pl->goal, deviation(pl, partner));
 }
 
-enum plan_verdict plan_verdict(const struct plan *pl, uint16_t troubled,
+enum plan_verdict plan_verdict(const struct plan *pl, uint16_t subject,
                                const struct plan_outcome *o, bool unharmed)
 {
-    uint64_t was = deviation(pl, troubled);
-    if (o->troubled + GAIN_LEAST > was) return PLAN_WORSE;
+    uint64_t was = deviation(pl, subject);
+    if (o->subject + GAIN_MIN > was) return PLAN_WORSE;
     if (unharmed) return PLAN_GOOD;
-    bool better = was > pl->tolerance && o->partner + GAIN_LEAST <= was;
+    bool better = was > pl->tolerance && o->partner + GAIN_MIN <= was;
     return better ? PLAN_BETTER : PLAN_WORSE;
 }
 
-struct plan_outcome plan_judge(const struct plan *pl, uint16_t troubled, uint16_t partner,
+struct plan_outcome plan_evaluate_shift(const struct plan *pl, uint16_t subject, uint16_t partner,
                                uint64_t weight)
 {
-    const struct levels *l = &pl->levels;
-    bool gives = plan_is_over(pl, troubled);
-    uint16_t from = gives ? troubled : partner, to = gives ? partner : troubled;
+    const struct shares *l = &pl->shares;
+    bool gives = plan_is_over(pl, subject);
+    uint16_t from = gives ? subject : partner, to = gives ? partner : subject;
     ASSERT(weight <= l->load[from]);
-    uint64_t given = levels_deviation(l, from, l->load[from] - weight);
-    uint64_t taken = levels_deviation(l, to, l->load[to] + weight);
-    struct plan_outcome o = {.troubled = gives ? given : taken, .partner = gives ? taken : given};
-    o.verdict = plan_verdict(pl, troubled, &o, plan_is_unharmed(pl, partner, o.partner));
+    uint64_t given = shares_deviation(l, from, l->load[from] - weight);
+    uint64_t taken = shares_deviation(l, to, l->load[to] + weight);
+    struct plan_outcome o = {.subject = gives ? given : taken, .partner = gives ? taken : given};
+    o.verdict = plan_verdict(pl, subject, &o, plan_is_unharmed(pl, partner, o.partner));
     return o;
 }
 
@@ -68,7 +68,7 @@ struct step {
     struct plan_outcome outcome;
     uint64_t copied;     /* weight of voters that it moves */
     bool leads;          /* the seat that moves is the leader's now */
-    uint32_t seat, back; /* the seat that moves; the one it is exchanged for, or SEAT_NONE */
+    uint32_t replica, back; /* the seat that moves; the one it is exchanged for, or SEAT_NONE */
     uint16_t to;         /* where seat goes; back goes where seat was */
 };
 
@@ -76,8 +76,8 @@ static bool step_is_better(const struct plan *pl, const struct step *a, const st
 {
     if (a->outcome.verdict != b->outcome.verdict) return a->outcome.verdict > b->outcome.verdict;
     if (!a->copied != !b->copied) return !a->copied;
-    uint64_t left_a = larger(a->outcome.troubled, pl->goal);
-    uint64_t left_b = larger(b->outcome.troubled, pl->goal);
+    uint64_t left_a = larger(a->outcome.subject, pl->goal);
+    uint64_t left_b = larger(b->outcome.subject, pl->goal);
     if (a->outcome.verdict == PLAN_BETTER) {
         left_a = larger(left_a, a->outcome.partner);
         left_b = larger(left_b, b->outcome.partner);
@@ -87,41 +87,41 @@ static bool step_is_better(const struct plan *pl, const struct step *a, const st
 }
 
 /* R6: a voter stays in a group with a voter that is down. */
-static bool may_move(const struct plan *pl, uint32_t seat)
+static bool may_move(const struct plan *pl, uint32_t replica)
 {
-    return pl->group[seat_group(seat)].keeps == 0 || plan_seat_is_new(pl, seat);
+    return pl->group[plan_replica_group(replica)].down == 0 || plan_replica_is_new(pl, replica);
 }
 
-static bool may_go(const struct plan *pl, uint32_t seat, uint16_t to)
+static bool may_go(const struct plan *pl, uint32_t replica, uint16_t to)
 {
-    uint32_t g = seat_group(seat);
-    return plan_may_sit(pl, g, to, seat % PLACEMENT_REPLICAS_MAX);
+    uint32_t g = plan_replica_group(replica);
+    return plan_may_place(pl, g, to, replica % PLACEMENT_REPLICAS_MAX);
 }
 
-static uint64_t weight_of(const struct plan *pl, uint32_t seat)
+static uint64_t weight_of(const struct plan *pl, uint32_t replica)
 {
-    return pl->group[seat_group(seat)].weight;
+    return pl->group[plan_replica_group(replica)].weight;
 }
 
-static uint64_t copied_of(const struct plan *pl, uint32_t seat)
+static uint64_t copied_of(const struct plan *pl, uint32_t replica)
 {
-    return plan_seat_is_new(pl, seat) ? 0 : weight_of(pl, seat);
+    return plan_replica_is_new(pl, replica) ? 0 : weight_of(pl, replica);
 }
 
-static bool leads_now(const struct plan *pl, uint32_t seat)
+static bool leads_now(const struct plan *pl, uint32_t replica)
 {
-    const struct placement_node *node = &pl->in->nodes[pl->node_of[pl->seat[seat]]];
-    return pl->in->groups[seat_group(seat)].leader == node->id;
+    const struct placement_node *node = &pl->in->nodes[pl->node_of[pl->replica_place[replica]]];
+    return pl->in->groups[plan_replica_group(replica)].leader == node->id;
 }
 
-static void consider_single(const struct plan *pl, uint16_t troubled, uint16_t partner,
+static void consider_single(const struct plan *pl, uint16_t subject, uint16_t partner,
                             struct step *best)
 {
-    uint16_t from = plan_is_over(pl, troubled) ? troubled : partner;
-    uint16_t to = from == troubled ? partner : troubled;
-    for (uint32_t s = pl->head[from]; s != SEAT_NONE; s = pl->next[s]) {
-        struct step step = {.seat = s, .back = SEAT_NONE, .to = to};
-        step.outcome = plan_judge(pl, troubled, partner, weight_of(pl, s));
+    uint16_t from = plan_is_over(pl, subject) ? subject : partner;
+    uint16_t to = from == subject ? partner : subject;
+    for (uint32_t s = pl->head[from]; s != PLAN_REPLICA_NONE; s = pl->next[s]) {
+        struct step step = {.replica = s, .back = PLAN_REPLICA_NONE, .to = to};
+        step.outcome = plan_evaluate_shift(pl, subject, partner, weight_of(pl, s));
         if (step.outcome.verdict == PLAN_WORSE) continue;
         step.copied = copied_of(pl, s);
         step.leads = leads_now(pl, s);
@@ -129,20 +129,20 @@ static void consider_single(const struct plan *pl, uint16_t troubled, uint16_t p
     }
 }
 
-static void consider_exchange(const struct plan *pl, uint16_t troubled, uint16_t partner,
+static void consider_exchange(const struct plan *pl, uint16_t subject, uint16_t partner,
                               struct step *best)
 {
-    uint16_t from = plan_is_over(pl, troubled) ? troubled : partner;
-    uint16_t to = from == troubled ? partner : troubled;
-    for (uint32_t s = pl->head[from]; s != SEAT_NONE; s = pl->next[s]) {
+    uint16_t from = plan_is_over(pl, subject) ? subject : partner;
+    uint16_t to = from == subject ? partner : subject;
+    for (uint32_t s = pl->head[from]; s != PLAN_REPLICA_NONE; s = pl->next[s]) {
         if (!may_move(pl, s) || !may_go(pl, s, to)) continue;
-        for (uint32_t b = pl->head[to]; b != SEAT_NONE; b = pl->next[b]) {
+        for (uint32_t b = pl->head[to]; b != PLAN_REPLICA_NONE; b = pl->next[b]) {
             if (weight_of(pl, b) >= weight_of(pl, s)) continue;
-            struct step step = {.seat = s, .back = b, .to = to};
-            step.outcome = plan_judge(pl, troubled, partner, weight_of(pl, s) - weight_of(pl, b));
+            struct step step = {.replica = s, .back = b, .to = to};
+            step.outcome = plan_evaluate_shift(pl, subject, partner, weight_of(pl, s) - weight_of(pl, b));
             if (step.outcome.verdict == PLAN_WORSE) continue;
             step.copied = copied_of(pl, s) + copied_of(pl, b);
-            if ((weight_of(pl, s) - weight_of(pl, b)) * EXCHANGE_WORTH < step.copied) continue;
+            if ((weight_of(pl, s) - weight_of(pl, b)) * EXCHANGE_COPY_FACTOR_MAX < step.copied) continue;
             step.leads = leads_now(pl, s) || leads_now(pl, b);
             if (step_is_better(pl, &step, best) && may_move(pl, b) && may_go(pl, b, from))
                 *best = step;
@@ -152,95 +152,95 @@ static void consider_exchange(const struct plan *pl, uint16_t troubled, uint16_t
 
 /* ---- partners ---- */
 
-typedef void consider_fn(const struct plan *pl, uint16_t troubled, uint16_t partner,
+typedef void consider_fn(const struct plan *pl, uint16_t subject, uint16_t partner,
                          struct step *best);
 
-static void try_partners(struct plan *pl, uint16_t troubled, uint32_t first, uint32_t end,
+static void try_partners(struct plan *pl, uint16_t subject, uint32_t first, uint32_t end,
                          consider_fn *consider, struct step *best)
 {
-    struct levels *l = &pl->levels;
-    bool over = plan_is_over(pl, troubled);
-    uint16_t hidden[PARTNERS];
+    struct shares *l = &pl->shares;
+    bool over = plan_is_over(pl, subject);
+    uint16_t hidden[PARTNERS_MAX];
     unsigned count = 0;
-    levels_hide(l, troubled);
-    while (count < PARTNERS && best->outcome.verdict != PLAN_GOOD) {
-        uint16_t partner = over ? levels_lowest(l, first, end) : levels_highest(l, first, end);
-        if (partner == LEVELS_NONE) break;
-        if (over ? l->level[partner] >= l->level[troubled]
-                 : l->level[partner] <= l->level[troubled])
+    shares_hide(l, subject);
+    while (count < PARTNERS_MAX && best->outcome.verdict != PLAN_GOOD) {
+        uint16_t partner = over ? shares_lowest(l, first, end) : shares_highest(l, first, end);
+        if (partner == SHARES_NONE) break;
+        if (over ? l->fill[partner] >= l->fill[subject]
+                 : l->fill[partner] <= l->fill[subject])
             break;
-        consider(pl, troubled, partner, best);
-        levels_hide(l, partner);
+        consider(pl, subject, partner, best);
+        shares_hide(l, partner);
         hidden[count++] = partner;
     }
-    while (count > 0) levels_show(l, hidden[--count]);
-    levels_show(l, troubled);
+    while (count > 0) shares_show(l, hidden[--count]);
+    shares_show(l, subject);
 }
 
 /* With as many zones as replicas a replica can move within its zone only. */
-static struct step best_step(struct plan *pl, uint16_t troubled, consider_fn *consider)
+static struct step best_step(struct plan *pl, uint16_t subject, consider_fn *consider)
 {
-    const struct levels_zone *z = &pl->zone[pl->zone_of[troubled]];
+    const struct shares_zone *z = &pl->zone[pl->zone_of[subject]];
     struct step best = {.outcome = {PLAN_WORSE, 0, 0}};
-    if (pl->holding_zones != pl->in->options.replicas)
-        try_partners(pl, troubled, 0, pl->place_count, consider, &best);
+    if (pl->active_zones != pl->in->options.replicas)
+        try_partners(pl, subject, 0, pl->place_count, consider, &best);
     if (best.outcome.verdict != PLAN_GOOD && pl->zone_count > 1)
-        try_partners(pl, troubled, z->first, z->end, consider, &best);
+        try_partners(pl, subject, z->first, z->end, consider, &best);
     return best;
 }
 
-static void move_seat(struct plan *pl, uint32_t seat, uint16_t to)
+static void move_replica(struct plan *pl, uint32_t replica, uint16_t to)
 {
-    uint16_t from = pl->seat[seat];
-    uint64_t weight = weight_of(pl, seat);
-    ASSERT(may_go(pl, seat, to));
-    plan_unlink(pl, seat);
-    plan_link(pl, seat, to);
-    levels_set(&pl->levels, from, pl->levels.load[from] - weight);
-    levels_set(&pl->levels, to, pl->levels.load[to] + weight);
+    uint16_t from = pl->replica_place[replica];
+    uint64_t weight = weight_of(pl, replica);
+    ASSERT(may_go(pl, replica, to));
+    plan_unlink(pl, replica);
+    plan_link(pl, replica, to);
+    shares_set_load(&pl->shares, from, pl->shares.load[from] - weight);
+    shares_set_load(&pl->shares, to, pl->shares.load[to] + weight);
 }
 
-static bool mend_replicas(struct plan *pl, uint16_t place)
+static bool rebalance_replicas(struct plan *pl, uint16_t place)
 {
     struct step step = best_step(pl, place, consider_single);
     if (step.outcome.verdict == PLAN_WORSE && deviation(pl, place) > pl->tolerance)
         step = best_step(pl, place, consider_exchange);
     if (step.outcome.verdict == PLAN_WORSE) return false;
-    uint16_t from = pl->seat[step.seat];
-    move_seat(pl, step.seat, step.to);
-    if (step.back != SEAT_NONE) move_seat(pl, step.back, from);
+    uint16_t from = pl->replica_place[step.replica];
+    move_replica(pl, step.replica, step.to);
+    if (step.back != PLAN_REPLICA_NONE) move_replica(pl, step.back, from);
     return true;
 }
 
 /* ---- for replicas and leaders alike ---- */
 
-static void mend_place(struct plan *pl, uint16_t place, bool (*mend)(struct plan *, uint16_t),
+static void rebalance_place(struct plan *pl, uint16_t place, bool (*rebalance)(struct plan *, uint16_t),
                        bool *progress)
 {
-    if (!plan_node_holds(pl, place)) return;
-    if (deviation(pl, place) > pl->tolerance) pl->mended[place] = true;
-    if (!pl->mended[place]) return;
-    while (deviation(pl, place) > pl->goal && pl->work && mend(pl, place)) {
+    if (!plan_node_is_active(pl, place)) return;
+    if (deviation(pl, place) > pl->tolerance) pl->rebalancing[place] = true;
+    if (!pl->rebalancing[place]) return;
+    while (deviation(pl, place) > pl->goal && pl->work && rebalance(pl, place)) {
         pl->work--;
         *progress = true;
     }
 }
 
-void plan_mend_all(struct plan *pl, bool (*mend)(struct plan *, uint16_t), size_t *stuck)
+void plan_rebalance_all(struct plan *pl, bool (*rebalance)(struct plan *, uint16_t), size_t *stuck)
 {
-    for (uint32_t p = 0; p < pl->place_count; p++) pl->mended[p] = false;
+    for (uint32_t p = 0; p < pl->place_count; p++) pl->rebalancing[p] = false;
     bool progress = true;
     while (progress && pl->work) {
         progress = false;
-        for (uint32_t p = 0; p < pl->place_count; p++) mend_place(pl, (uint16_t)p, mend, &progress);
+        for (uint32_t p = 0; p < pl->place_count; p++) rebalance_place(pl, (uint16_t)p, rebalance, &progress);
     }
-    pl->sum->cut_short |= pl->work == 0;
+    pl->sum->work_exhausted |= pl->work == 0;
     *stuck = 0;
     for (uint32_t p = 0; p < pl->place_count; p++)
-        *stuck += plan_node_holds(pl, (uint16_t)p) && deviation(pl, (uint16_t)p) > pl->tolerance;
+        *stuck += plan_node_is_active(pl, (uint16_t)p) && deviation(pl, (uint16_t)p) > pl->tolerance;
 }
 
 void plan_balance(struct plan *pl)
 {
-    plan_mend_all(pl, mend_replicas, &pl->sum->nodes_stuck);
+    plan_rebalance_all(pl, rebalance_replicas, &pl->sum->nodes_stuck);
 }

@@ -5,7 +5,7 @@
 /* Urgency: 0 to SPARE_MAX for groups in danger, by how many voters they can lose before they have
  * no majority. */
 #define SPARE_MAX 3u
-enum { RANK_LEAVES = SPARE_MAX + 1, RANK_REST, RANKS, RANK_NONE = RANKS };
+enum { RANK_DRAINING = SPARE_MAX + 1, RANK_REST, RANKS, RANK_NONE = RANKS };
 
 struct moves {
     const struct placement_input *in;
@@ -37,7 +37,7 @@ static enum placement_role role_of(const struct placement_input *in, uint16_t id
 static bool is_up(const struct placement_input *in, uint16_t id)
 {
     enum placement_role role = role_of(in, id);
-    return role == PLACEMENT_HOLDS || role == PLACEMENT_LEAVES;
+    return role == PLACEMENT_ACTIVE || role == PLACEMENT_DRAINING;
 }
 
 static bool has(const uint16_t *node, size_t count, uint16_t id)
@@ -51,17 +51,17 @@ static unsigned rank_of(const struct placement_input *in, const struct placement
                         const struct placement_target *t)
 {
     unsigned up = 0, majority = g->count / 2u + 1;
-    bool danger = g->count < t->count, leaves = false;
+    bool danger = g->count < t->count, draining = false;
     if (!t->changed || !g->count) return RANK_NONE;
     for (size_t i = 0; i < g->count; i++) {
         up += is_up(in, g->node[i]);
         if (has(t->node, t->count, g->node[i])) continue;
         danger |= role_of(in, g->node[i]) == PLACEMENT_DEAD;
-        leaves |= role_of(in, g->node[i]) == PLACEMENT_LEAVES;
+        draining |= role_of(in, g->node[i]) == PLACEMENT_DRAINING;
     }
     if (up < majority) return RANK_NONE;
     if (danger) return up - majority < SPARE_MAX ? up - majority : SPARE_MAX;
-    return leaves ? RANK_LEAVES : RANK_REST;
+    return draining ? RANK_DRAINING : RANK_REST;
 }
 
 /* The leader, if it is up; else the first voter that is. */
@@ -73,7 +73,7 @@ static uint16_t source_of(const struct placement_input *in, const struct placeme
     return 0;
 }
 
-static bool has_room(const struct moves *m, uint16_t id)
+static bool below_limit(const struct moves *m, uint16_t id)
 {
     size_t i = node_index(m->in, id);
     return i < m->in->node_count && m->busy[i] < m->limits.per_node;
@@ -90,7 +90,7 @@ static uint16_t drop_of(const struct placement_input *in, const struct placement
                         const struct placement_target *t)
 {
     static const uint8_t order[] = {
-        [PLACEMENT_DEAD] = 8, [PLACEMENT_KEEPS] = 6, [PLACEMENT_LEAVES] = 4, [PLACEMENT_HOLDS] = 2};
+        [PLACEMENT_DEAD] = 8, [PLACEMENT_DOWN] = 6, [PLACEMENT_DRAINING] = 4, [PLACEMENT_ACTIVE] = 2};
     uint16_t best = 0;
     int best_value = -1;
     for (size_t i = 0; i < g->count; i++) {
@@ -108,16 +108,16 @@ static bool start_move(struct moves *m, const struct placement_group *g,
                        const struct placement_target *t)
 {
     struct placement_move move = {.group = g->id};
-    unsigned wanting = 0;
+    unsigned missing = 0;
     for (size_t i = 0; i < t->count && !move.add; i++) {
         if (has(g->node, g->count, t->node[i])) continue;
-        wanting++;
-        if (has_room(m, t->node[i])) move.add = t->node[i];
+        missing++;
+        if (below_limit(m, t->node[i])) move.add = t->node[i];
     }
-    if (wanting && !move.add) return false;
+    if (missing && !move.add) return false;
     if (move.add) {
         move.source = source_of(m->in, g);
-        if (!has_room(m, move.source)) return false;
+        if (!below_limit(m, move.source)) return false;
         occupy(m, move.source);
         occupy(m, move.add);
     }

@@ -20,7 +20,7 @@ bool ring_can_add_replica(const struct paxos_config *c)
     return c->next_replica < RING_REPLICA_ID_END || MUTANT(MUTANT_REPLICA_ID_UNCHECKED);
 }
 
-bool ring_group_changes(const struct ring_group *g)
+bool ring_group_is_changing(const struct ring_group *g)
 {
     return g->state != RING_GROUP_SERVING || g->target_count || g->split_id || g->merge_id ||
            g->merging;
@@ -37,7 +37,7 @@ bool ring_same_nodes(const struct paxos_config *a, const struct paxos_config *b)
     return true;
 }
 
-bool ring_group_reached(const struct ring_group *g, const struct paxos_config *c)
+bool ring_group_target_reached(const struct ring_group *g, const struct paxos_config *c)
 {
     if (c->count != g->target_count) return false;
     for (int i = 0; i < c->count; i++)

@@ -18,13 +18,13 @@
 #define RING_NODES_MAX                                                                             \
     63 /* node ids are 1 to this (one bit each in a word; lease.h has the same) */
 #define RING_GROUPS_MAX 16384
-#define RING_ADDRESS    64
-#define RING_ZONE       32
+#define RING_ADDRESS_BYTES    64
+#define RING_ZONE_BYTES       32
 
 /* Versions live together by the cluster's level: what is new on the wire, in the log or on disk is
  * used only from the level on that brought it, which rises once every node says that it can, and
  * never falls. docs/internals/formats.md, "Levels", says what each has. */
-#define RING_LEVEL 3 /* the highest that this version knows */
+#define CLUSTER_VERSION 3 /* the highest that this version knows */
 
 enum ring_node_state {
     RING_NODE_FREE,     /* no such node */
@@ -32,7 +32,7 @@ enum ring_node_state {
     RING_NODE_SERVING,  /* holds replicas, gets more */
     RING_NODE_DRAINING, /* asked to leave: loses its replicas one by one */
     RING_NODE_DOWN,     /* silent; keeps its place until the grace time is over */
-    RING_NODE_GONE, /* silent for longer: its replicas are rebuilt elsewhere; welcome back, empty */
+    RING_NODE_DEAD, /* silent for longer: its replicas are rebuilt elsewhere; welcome back, empty */
     RING_NODE_REMOVED, /* for good: its disk is refused; the row keeps its id from being used again
                         */
 };
@@ -46,12 +46,12 @@ struct ring_node {
     uint64_t disk;     /* of its data directory; 0: not known yet */
     uint64_t epoch;    /* of this row */
     int64_t since_ms;  /* of the state, in group 0's time */
-    char peer[RING_ADDRESS], client[RING_ADDRESS], http[RING_ADDRESS], zone[RING_ZONE];
+    char peer[RING_ADDRESS_BYTES], client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES], zone[RING_ZONE_BYTES];
 };
 
 enum ring_group_state {
     RING_GROUP_FREE, /* no such group, or merged away */
-    RING_GROUP_BORN, /* its id is given out, its parent is to split */
+    RING_GROUP_CREATING, /* its id is given out, its parent is to split */
     RING_GROUP_SERVING,
 };
 
@@ -78,9 +78,9 @@ struct ring_settings {
     uint32_t replicas;   /* voters a group is to have, as far as there are nodes */
     uint32_t next_group; /* the lowest group id never given out */
     uint16_t next_node;
-    uint8_t level;
+    uint8_t cluster_version;
     uint16_t events;     /* notify-keyspace-events (redis/command/notify.h) */
-    uint32_t grace_ms;   /* DOWN for longer is GONE */
+    uint32_t dead_node_timeout_ms;   /* DOWN for longer is GONE */
     uint32_t moves_max;  /* groups that change members at once */
     uint64_t split_keys; /* a group with more keys than this is split; 0: never */
     uint64_t split_ops;  /* or one that does more commands a second than this; 0: never */
@@ -128,7 +128,7 @@ uint64_t ring_row_epoch(const struct ring_row *row);
 /* Returns true if the group has a replica id left for a new member. */
 bool ring_can_add_replica(const struct paxos_config *c);
 
-static inline bool ring_node_lives(const struct ring_node *n)
+static inline bool ring_node_is_live(const struct ring_node *n)
 {
     return n->state == RING_NODE_SERVING || n->state == RING_NODE_DRAINING;
 }
@@ -139,10 +139,10 @@ static inline bool ring_is_merged_away(const struct ring_group *g)
     return g->state == RING_GROUP_FREE && g->epoch > 0;
 }
 /* Its members or its slots are to change: one thing at a time. */
-bool ring_group_changes(const struct ring_group *g);
+bool ring_group_is_changing(const struct ring_group *g);
 /* Are both on the same nodes, in the same roles, without learners? */
 bool ring_same_nodes(const struct paxos_config *a, const struct paxos_config *b);
 /* Are the members of `c` exactly the voters that the group's target wants? */
-bool ring_group_reached(const struct ring_group *g, const struct paxos_config *c);
+bool ring_group_target_reached(const struct ring_group *g, const struct paxos_config *c);
 
 #endif

@@ -14,22 +14,22 @@ static size_t width_for(size_t count)
     return width;
 }
 
-size_t levels_size(size_t count)
+size_t shares_size(size_t count)
 {
     size_t size = count * (5 * sizeof(uint64_t) + sizeof(uint32_t)) +
                   2 * 2 * width_for(count) * sizeof(uint16_t);
     return (size + 7) & ~(size_t)7;
 }
 
-void levels_init(struct levels *l, size_t count, void *memory)
+void shares_init(struct shares *l, size_t count, void *memory)
 {
-    ASSERT(count < LEVELS_NONE);
+    ASSERT(count < SHARES_NONE);
     uint64_t *at = memory;
-    memset(memory, 0, levels_size(count));
-    *l = (struct levels){.count = (uint16_t)count, .width = (uint32_t)width_for(count)};
+    memset(memory, 0, shares_size(count));
+    *l = (struct shares){.count = (uint16_t)count, .width = (uint32_t)width_for(count)};
     l->load = at;
     l->target = at + count;
-    l->level = at + 2 * count;
+    l->fill = at + 2 * count;
     l->rank = at + 3 * count;
     l->limit = at + 4 * count;
     l->capacity = (uint32_t *)(at + 5 * count);
@@ -41,7 +41,7 @@ void levels_init(struct levels *l, size_t count, void *memory)
 
 /* What a place holds when the water stands at `mark` (weight per capacity, CAPACITY_BITS of
  * fraction). */
-static uint64_t share_at(const struct levels *l, uint32_t place, uint64_t mark, uint32_t scale)
+static uint64_t share_at(const struct shares *l, uint32_t place, uint64_t mark, uint32_t scale)
 {
     uint64_t capacity = ((uint64_t)l->capacity[place] << CAPACITY_BITS) / scale;
     if (l->capacity[place] && !capacity) capacity = 1;
@@ -49,7 +49,7 @@ static uint64_t share_at(const struct levels *l, uint32_t place, uint64_t mark, 
     return share < l->limit[place] ? (uint64_t)share : l->limit[place];
 }
 
-static uint64_t zone_share_at(const struct levels *l, const struct levels_zone *z, uint64_t mark,
+static uint64_t zone_share_at(const struct shares *l, const struct shares_zone *z, uint64_t mark,
                               uint32_t scale)
 {
     uint64_t sum = 0;
@@ -57,7 +57,7 @@ static uint64_t zone_share_at(const struct levels *l, const struct levels_zone *
     return sum;
 }
 
-static uint64_t all_share_at(const struct levels *l, const struct levels_zone *zones, size_t count,
+static uint64_t all_share_at(const struct shares *l, const struct shares_zone *zones, size_t count,
                              uint64_t mark, uint32_t scale)
 {
     uint64_t sum = 0;
@@ -70,7 +70,7 @@ static uint64_t all_share_at(const struct levels *l, const struct levels_zone *z
 
 /* The highest mark at which one zone (or, with count > 1, all with their limits) holds no more than
  * `amount`. */
-static uint64_t mark_for(const struct levels *l, const struct levels_zone *zones, size_t count,
+static uint64_t mark_for(const struct shares *l, const struct shares_zone *zones, size_t count,
                          uint64_t amount, uint32_t scale)
 {
     uint64_t low = 0, high = MARK_MAX;
@@ -86,10 +86,10 @@ static uint64_t mark_for(const struct levels *l, const struct levels_zone *zones
     return low;
 }
 
-void levels_share_out(struct levels *l, const struct levels_zone *zones, size_t zone_count,
+void shares_compute_targets(struct shares *l, const struct shares_zone *zones, size_t zone_count,
                       uint64_t total)
 {
-    ASSERT(total < LEVELS_LOAD_MAX);
+    ASSERT(total < SHARES_LOAD_MAX);
     uint32_t scale = 1;
     for (uint32_t p = 0; p < l->count; p++)
         if (l->capacity[p] > scale) scale = l->capacity[p];
@@ -106,86 +106,86 @@ void levels_share_out(struct levels *l, const struct levels_zone *zones, size_t 
 
 /* ---- the tree ---- */
 
-uint16_t levels_lower(const struct levels *l, uint16_t a, uint16_t b)
+uint16_t shares_lower(const struct shares *l, uint16_t a, uint16_t b)
 {
-    if (a == LEVELS_NONE || b == LEVELS_NONE) return a == LEVELS_NONE ? b : a;
+    if (a == SHARES_NONE || b == SHARES_NONE) return a == SHARES_NONE ? b : a;
     if (l->rank[a] != l->rank[b]) return l->rank[a] < l->rank[b] ? a : b;
     return a < b ? a : b;
 }
 
-uint16_t levels_higher(const struct levels *l, uint16_t a, uint16_t b)
+uint16_t shares_higher(const struct shares *l, uint16_t a, uint16_t b)
 {
-    if (a == LEVELS_NONE || b == LEVELS_NONE) return a == LEVELS_NONE ? b : a;
+    if (a == SHARES_NONE || b == SHARES_NONE) return a == SHARES_NONE ? b : a;
     if (l->rank[a] != l->rank[b]) return l->rank[a] > l->rank[b] ? a : b;
     return a < b ? a : b;
 }
 
-static void take_level(struct levels *l, uint16_t place)
+static void update_fill(struct shares *l, uint16_t place)
 {
-    uint64_t tie = LEVEL_ONE / 1024 - 1;
-    l->level[place] = levels_level(l->load[place], l->target[place]);
+    uint64_t tie = SHARES_FILL_ONE / 1024 - 1;
+    l->fill[place] = shares_fill(l->load[place], l->target[place]);
     l->rank[place] =
-        (l->level[place] & ~tie) | (hash_mix(l->load[place] ^ (uint64_t)(place + 1) << 48) & tie);
+        (l->fill[place] & ~tie) | (hash_mix(l->load[place] ^ (uint64_t)(place + 1) << 48) & tie);
 }
 
-static void join(struct levels *l, uint32_t i)
+static void update_parent(struct shares *l, uint32_t i)
 {
-    l->low[i] = levels_lower(l, l->low[2 * i], l->low[2 * i + 1]);
-    l->high[i] = levels_higher(l, l->high[2 * i], l->high[2 * i + 1]);
+    l->low[i] = shares_lower(l, l->low[2 * i], l->low[2 * i + 1]);
+    l->high[i] = shares_higher(l, l->high[2 * i], l->high[2 * i + 1]);
 }
 
-void levels_rebuild(struct levels *l)
+void shares_rebuild(struct shares *l)
 {
     for (uint32_t p = 0; p < l->width; p++) {
         bool in = p < l->count && l->capacity[p];
-        if (in) take_level(l, (uint16_t)p);
-        l->low[l->width + p] = l->high[l->width + p] = in ? (uint16_t)p : LEVELS_NONE;
+        if (in) update_fill(l, (uint16_t)p);
+        l->low[l->width + p] = l->high[l->width + p] = in ? (uint16_t)p : SHARES_NONE;
     }
-    for (uint32_t i = l->width - 1; i > 0; i--) join(l, i);
+    for (uint32_t i = l->width - 1; i > 0; i--) update_parent(l, i);
 }
 
-static void put_leaf(struct levels *l, uint16_t place, uint16_t value)
+static void put_leaf(struct shares *l, uint16_t place, uint16_t value)
 {
     uint32_t i = l->width + place;
     l->low[i] = l->high[i] = value;
-    while (i /= 2) join(l, i);
+    while (i /= 2) update_parent(l, i);
 }
 
-void levels_set(struct levels *l, uint16_t place, uint64_t load)
+void shares_set_load(struct shares *l, uint16_t place, uint64_t load)
 {
-    ASSERT(place < l->count && load < LEVELS_LOAD_MAX);
+    ASSERT(place < l->count && load < SHARES_LOAD_MAX);
     l->load[place] = load;
     if (!l->capacity[place]) return;
-    take_level(l, place);
+    update_fill(l, place);
     put_leaf(l, place, place);
 }
 
-void levels_hide(struct levels *l, uint16_t place)
+void shares_hide(struct shares *l, uint16_t place)
 {
-    put_leaf(l, place, LEVELS_NONE);
+    put_leaf(l, place, SHARES_NONE);
 }
 
-void levels_show(struct levels *l, uint16_t place)
+void shares_show(struct shares *l, uint16_t place)
 {
     if (l->capacity[place]) put_leaf(l, place, place);
 }
 
-uint16_t levels_lowest(const struct levels *l, uint32_t first, uint32_t end)
+uint16_t shares_lowest(const struct shares *l, uint32_t first, uint32_t end)
 {
-    uint16_t best = LEVELS_NONE;
+    uint16_t best = SHARES_NONE;
     for (first += l->width, end += l->width; first < end; first /= 2, end /= 2) {
-        if (first & 1) best = levels_lower(l, best, l->low[first++]);
-        if (end & 1) best = levels_lower(l, best, l->low[--end]);
+        if (first & 1) best = shares_lower(l, best, l->low[first++]);
+        if (end & 1) best = shares_lower(l, best, l->low[--end]);
     }
     return best;
 }
 
-uint16_t levels_highest(const struct levels *l, uint32_t first, uint32_t end)
+uint16_t shares_highest(const struct shares *l, uint32_t first, uint32_t end)
 {
-    uint16_t best = LEVELS_NONE;
+    uint16_t best = SHARES_NONE;
     for (first += l->width, end += l->width; first < end; first /= 2, end /= 2) {
-        if (first & 1) best = levels_higher(l, best, l->high[first++]);
-        if (end & 1) best = levels_higher(l, best, l->high[--end]);
+        if (first & 1) best = shares_higher(l, best, l->high[first++]);
+        if (end & 1) best = shares_higher(l, best, l->high[--end]);
     }
     return best;
 }

@@ -16,61 +16,61 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LEVEL_ONE   ((uint64_t)1 << 20)
-#define LEVELS_NONE UINT16_MAX
+#define SHARES_FILL_ONE   ((uint64_t)1 << 20)
+#define SHARES_NONE UINT16_MAX
 
 /* Loads, and their sums over all nodes, stay below this. */
-#define LEVELS_LOAD_MAX ((uint64_t)1 << 43)
+#define SHARES_LOAD_MAX ((uint64_t)1 << 43)
 
-struct levels {
+struct shares {
     uint16_t count;
     uint32_t width;                         /* leaves of the tree: a power of two */
-    uint64_t *load, *target, *level, *rank; /* by place; rank: level, with ties broken */
+    uint64_t *load, *target, *fill, *rank; /* by place; rank: level, with ties broken */
     uint64_t *limit;                        /* the most a place can ever hold */
     uint32_t *capacity;                     /* 0: not a holding node; in no answer */
     uint16_t *low, *high;                   /* the tree; LEVELS_NONE where a range is empty */
 };
 
 /* A zone: places first to end - 1, and the most they may hold together. */
-struct levels_zone {
+struct shares_zone {
     uint16_t first, end;
     uint64_t limit;
 };
 
-size_t levels_size(size_t count);
+size_t shares_size(size_t count);
 /* Lays the arrays out in `memory` (levels_size bytes, aligned to 8); capacity, load, limit: 0. */
-void levels_init(struct levels *l, size_t count, void *memory);
+void shares_init(struct shares *l, size_t count, void *memory);
 
 /* Sets the targets: `total` shared out by capacity, but no place above its limit and no zone above
  * its own; what those cannot take, the others share ("water filling"). */
-void levels_share_out(struct levels *l, const struct levels_zone *zones, size_t zone_count,
+void shares_compute_targets(struct shares *l, const struct shares_zone *zones, size_t zone_count,
                       uint64_t total);
 /* Computes level and tree anew from load and target of all. */
-void levels_rebuild(struct levels *l);
+void shares_rebuild(struct shares *l);
 /* Changes one load. */
-void levels_set(struct levels *l, uint16_t place, uint64_t load);
+void shares_set_load(struct shares *l, uint16_t place, uint64_t load);
 /* Takes a place out of all answers, and puts it back. */
-void levels_hide(struct levels *l, uint16_t place);
-void levels_show(struct levels *l, uint16_t place);
+void shares_hide(struct shares *l, uint16_t place);
+void shares_show(struct shares *l, uint16_t place);
 
 /* The place with the lowest (highest) level of first to end - 1; LEVELS_NONE if there is none. */
-uint16_t levels_lowest(const struct levels *l, uint32_t first, uint32_t end);
-uint16_t levels_highest(const struct levels *l, uint32_t first, uint32_t end);
+uint16_t shares_lowest(const struct shares *l, uint32_t first, uint32_t end);
+uint16_t shares_highest(const struct shares *l, uint32_t first, uint32_t end);
 /* The lower (higher) of two answers. */
-uint16_t levels_lower(const struct levels *l, uint16_t a, uint16_t b);
-uint16_t levels_higher(const struct levels *l, uint16_t a, uint16_t b);
+uint16_t shares_lower(const struct shares *l, uint16_t a, uint16_t b);
+uint16_t shares_higher(const struct shares *l, uint16_t a, uint16_t b);
 
-static inline uint64_t levels_level(uint64_t load, uint64_t target)
+static inline uint64_t shares_fill(uint64_t load, uint64_t target)
 {
-    if (!target) return load ? LEVELS_LOAD_MAX * LEVEL_ONE : LEVEL_ONE;
-    return load * LEVEL_ONE / target;
+    if (!target) return load ? SHARES_LOAD_MAX * SHARES_FILL_ONE : SHARES_FILL_ONE;
+    return load * SHARES_FILL_ONE / target;
 }
 
 /* How far from its share, either way, a place would be with this load. */
-static inline uint64_t levels_deviation(const struct levels *l, uint16_t place, uint64_t load)
+static inline uint64_t shares_deviation(const struct shares *l, uint16_t place, uint64_t load)
 {
-    uint64_t level = levels_level(load, l->target[place]);
-    return level > LEVEL_ONE ? level - LEVEL_ONE : LEVEL_ONE - level;
+    uint64_t fill = shares_fill(load, l->target[place]);
+    return fill > SHARES_FILL_ONE ? fill - SHARES_FILL_ONE : SHARES_FILL_ONE - fill;
 }
 
 #endif

@@ -88,17 +88,17 @@ static void touch_key(void *ctx, struct bytes key)
 {
     struct touching *t = ctx;
     (void)view_touch(t->view, key, t->writes);
-    if (t->view->tells_reads && !t->writes && t->view->notices.size < NOTICE_READS_MAX)
-        notice_put(&t->view->notices, &(struct notice){NOTICE_READ, key});
+    if (t->view->reports_reads && !t->writes && t->view->messages.size < MESSAGE_READS_BYTES_MAX)
+        message_put(&t->view->messages, &(struct message){MESSAGE_KEY_READ, key});
 }
 
 /* What a node answers by itself, and a script may ask. */
-static void answer_local(struct script_engine *e, const struct command *c, const struct cmd_args *a,
+static void run_local(struct script_engine *e, const struct command *c, const struct cmd_args *a,
                          struct reply *out)
 {
     int64_t ms = e->view->now_ms;
     switch (c->kind) {
-    case CMD_IS_SAMPLE: reply_sample(out, a->v[2], false); break;
+    case CMD_IS_DEBUG_PROTOCOL: reply_sample(out, a->v[2], false); break;
     case CMD_IS_TIME:
         reply_array(out, 2);
         reply_bulk_i64(out, ms / 1000);
@@ -121,7 +121,7 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
     const struct buf *reply = v->reply;
     size_t reply_max = v->reply_max;
     (void)command_keys(c, a, touch_key, &touching);
-    if (v->missed && scout_guess(e, c)) return;
+    if (v->missed && key_discovery_guess(e, c)) return;
     if (!v->missed) {
         v->reply = &e->reply;
         v->reply_max = e->limits.memory;
@@ -129,8 +129,8 @@ static void run_command(struct script_engine *e, lua_State *L, const struct comm
         v->reply = reply;
         v->reply_max = reply_max;
     }
-    if (v->missed) (void)engine_end(e, L, END_VIEW);
-    scout_note(&e->scout, c, buf_bytes(&e->reply));
+    if (v->missed) (void)engine_stop(e, L, STOP_VIEW);
+    key_discovery_record_reply(&e->key_discovery, c, buf_bytes(&e->reply));
 }
 
 /* A library that is being loaded has no such function. */
@@ -159,10 +159,10 @@ static int call(lua_State *L, bool raise)
     struct reply out = {&e->reply, e->version};
     engine_charge(e, L, 20);
     buf_clear(&e->reply);
-    struct gate gate = {GATE_SCRIPT, .read_only = e->read_only, .level = e->view->level,
+    struct admission gate = {ADMISSION_SCRIPT, .read_only = e->read_only, .cluster_version = e->view->cluster_version,
                         .user = e->view->user, .db = e->view->db};
-    if (gate_admits(&gate, c, &a, &out) && command_check_keys(c, &a, &out))
-        c->fn ? run_command(e, L, c, &a) : answer_local(e, c, &a, &out);
+    if (admission_check(&gate, c, &a, &out) && command_check_keys(c, &a, &out))
+        c->fn ? run_command(e, L, c, &a) : run_local(e, c, &a, &out);
     lua_settop(L, 0); /* the arguments may be as many as a stack takes */
     convert_to_lua(e, L, buf_bytes(&e->reply));
     bool failed = e->reply.size && e->reply.data[0] == '-';
@@ -234,11 +234,11 @@ static int api_log(lua_State *L)
         const char *text = lua_tolstring(L, i, &size);
         if (!text) break;
         if (i > 2) buf_u8(&e->text, ' ');
-        size_t room = LOG_TEXT_MAX - e->text.size;
-        buf_append(&e->text, text, size < room ? size : room);
+        size_t available = LOG_TEXT_MAX - e->text.size;
+        buf_append(&e->text, text, size < available ? size : available);
     }
     engine_charge(e, L, 1000);
-    if (e->host.log && !e->scout.on)
+    if (e->host.log && !e->key_discovery.active)
         e->host.log(e->host.ctx, (enum script_log)level, buf_bytes(&e->text));
     return 0;
 }
@@ -254,7 +254,7 @@ static int api_acl_check(lua_State *L)
     if (!c || !command_arity_fits(c, &a))
         return api_error(L, "ERR Invalid command passed to redis.acl_check_cmd()");
     engine_charge(e, L, 20);
-    lua_pushboolean(L, !e->view->user || !user_judge(e->view->user, c, &a, e->view->db).kind);
+    lua_pushboolean(L, !e->view->user || !user_check_command(e->view->user, c, &a, e->view->db).kind);
     return 1;
 }
 

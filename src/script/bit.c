@@ -14,7 +14,7 @@ static uint32_t word_at(lua_State *L, int at)
     return (uint32_t)bits;
 }
 
-static int give(lua_State *L, uint32_t word)
+static int push_result(lua_State *L, uint32_t word)
 {
     lua_pushnumber(L, (int32_t)word);
     return 1;
@@ -22,68 +22,68 @@ static int give(lua_State *L, uint32_t word)
 
 static int bit_tobit(lua_State *L)
 {
-    return give(L, word_at(L, 1));
+    return push_result(L, word_at(L, 1));
 }
 
 static int bit_not(lua_State *L)
 {
-    return give(L, ~word_at(L, 1));
+    return push_result(L, ~word_at(L, 1));
 }
 
 static int bit_swap(lua_State *L)
 {
-    return give(L, __builtin_bswap32(word_at(L, 1)));
+    return push_result(L, __builtin_bswap32(word_at(L, 1)));
 }
 
 static int bit_and(lua_State *L)
 {
     uint32_t word = word_at(L, 1);
     for (int at = lua_gettop(L); at > 1; at--) word &= word_at(L, at);
-    return give(L, word);
+    return push_result(L, word);
 }
 
 static int bit_or(lua_State *L)
 {
     uint32_t word = word_at(L, 1);
     for (int at = lua_gettop(L); at > 1; at--) word |= word_at(L, at);
-    return give(L, word);
+    return push_result(L, word);
 }
 
 static int bit_xor(lua_State *L)
 {
     uint32_t word = word_at(L, 1);
     for (int at = lua_gettop(L); at > 1; at--) word ^= word_at(L, at);
-    return give(L, word);
+    return push_result(L, word);
 }
 
 static int bit_lshift(lua_State *L)
 {
     uint32_t word = word_at(L, 1), by = word_at(L, 2) % 32;
-    return give(L, word << by);
+    return push_result(L, word << by);
 }
 
 static int bit_rshift(lua_State *L)
 {
     uint32_t word = word_at(L, 1), by = word_at(L, 2) % 32;
-    return give(L, word >> by);
+    return push_result(L, word >> by);
 }
 
 static int bit_arshift(lua_State *L)
 {
     uint32_t word = word_at(L, 1), by = word_at(L, 2) % 32;
-    return give(L, (uint32_t)((int32_t)word >> by));
+    return push_result(L, (uint32_t)((int32_t)word >> by));
 }
 
 static int bit_rol(lua_State *L)
 {
     uint32_t word = word_at(L, 1), by = word_at(L, 2);
-    return give(L, word << by % 32 | word >> -by % 32);
+    return push_result(L, word << by % 32 | word >> -by % 32);
 }
 
 static int bit_ror(lua_State *L)
 {
     uint32_t word = word_at(L, 1), by = word_at(L, 2);
-    return give(L, word >> by % 32 | word << -by % 32);
+    return push_result(L, word >> by % 32 | word << -by % 32);
 }
 
 /* tohex(x, n): the last |n| digits, eight at most; in capitals if n is negative. */

@@ -33,7 +33,7 @@ void chunks_clear(struct script_engine *e)
     while (!list_empty(&e->chunks)) chunk_drop(e, LIST_OF(e->chunks.next, struct chunk, used));
 }
 
-static void make_room(struct script_engine *e, size_t size)
+static void evict_for(struct script_engine *e, size_t size)
 {
     while (e->chunk_count && (e->chunk_count >= e->limits.cache_count ||
                               e->chunk_bytes + size > e->limits.cache_bytes))
@@ -44,7 +44,7 @@ static struct chunk *chunk_add(struct script_engine *e, enum chunk_kind kind, st
                                uint64_t hash)
 {
     struct chunk *c = mem_zalloc(sizeof *c);
-    make_room(e, code.size);
+    evict_for(e, code.size);
     c->hash = hash;
     c->kind = (uint8_t)kind;
     c->ref = LUA_NOREF;
@@ -80,19 +80,19 @@ static bool push_text(lua_State *L, struct buf *text)
 
 /* Its first line is what it says of itself, not Lua; errors name lines as they are in the whole. */
 static bool split_head(struct script_engine *e, lua_State *L, struct chunk *c,
-                       struct script_head *head)
+                       struct shebang *head)
 {
     buf_clear(&e->text);
-    bool fine = c->kind == CHUNK_SCRIPT ? script_head_of_script(c->code, head, &e->text)
-                                        : script_head_of_library(c->code, head, &e->text);
-    return fine || push_text(L, &e->text);
+    bool ok = c->kind == CHUNK_SCRIPT ? shebang_parse_script(c->code, head, &e->text)
+                                        : shebang_parse_library(c->code, head, &e->text);
+    return ok || push_text(L, &e->text);
 }
 
 bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c)
 {
     static const char *const name[] = {"@user_script", "@user_function"};
-    static const char *const what[] = {"script (new function)", "function"};
-    struct script_head head;
+    static const char *const kind_name[] = {"script (new function)", "function"};
+    struct shebang head;
     if (c->ref != LUA_NOREF) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, c->ref);
         return true;
@@ -102,13 +102,13 @@ bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c)
         return false;
     }
     if (!engine_compile(e, L, head.body, name[c->kind])) {
-        lua_pushfstring(L, ERR_COMPILING, what[c->kind], lua_tostring(L, -1));
+        lua_pushfstring(L, ERR_COMPILING, kind_name[c->kind], lua_tostring(L, -1));
         lua_remove(L, -2);
         chunk_drop(e, c); /* what does not compile is not known */
         return false;
     }
     c->flags = head.flags;
-    c->declared = head.there;
+    c->declared = head.present;
     lua_pushvalue(L, -1);
     e->unbounded = true; /* a table that fails to grow may lose what it had */
     c->ref = luaL_ref(L, LUA_REGISTRYINDEX);
@@ -116,20 +116,20 @@ bool chunk_push(struct script_engine *e, lua_State *L, struct chunk *c)
     return true;
 }
 
-void script_engine_keep(struct script_engine *e, struct bytes body)
+void script_engine_cache_add(struct script_engine *e, struct bytes body)
 {
     if (body.size <= SCRIPT_CODE_MAX) (void)chunk_of(e, CHUNK_SCRIPT, body);
 }
 
-void script_engine_note_abroad(struct script_engine *e, struct bytes body, bool abroad)
+void script_engine_set_cross_group(struct script_engine *e, struct bytes body, bool cross_group)
 {
-    if (body.size <= SCRIPT_CODE_MAX) chunk_of(e, CHUNK_SCRIPT, body)->abroad = abroad;
+    if (body.size <= SCRIPT_CODE_MAX) chunk_of(e, CHUNK_SCRIPT, body)->cross_group = cross_group;
 }
 
-bool script_engine_is_abroad(struct script_engine *e, struct bytes body)
+bool script_engine_is_cross_group(struct script_engine *e, struct bytes body)
 {
     const struct chunk *c = map_get(&e->by_hash, hash64(body, CHUNK_SCRIPT + 1u));
-    return c && c->abroad && bytes_equal(c->code, body);
+    return c && c->cross_group && bytes_equal(c->code, body);
 }
 
 static bool lower_sha(struct bytes sha, char out[SHA1_HEX])
@@ -153,7 +153,7 @@ bool script_engine_body(struct script_engine *e, struct bytes sha, struct bytes 
     return true;
 }
 
-void script_engine_forget(struct script_engine *e)
+void script_engine_cache_clear(struct script_engine *e)
 {
     chunks_clear(e);
 }

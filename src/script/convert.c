@@ -304,7 +304,7 @@ static void put_table(struct writer *w, int at)
     w->depth--;
 }
 
-static int64_t whole(lua_Number n)
+static int64_t to_integer(lua_Number n)
 {
     return n >= -0x1p63 && n < 0x1p63 ? (int64_t)n : INT64_MIN;
 }
@@ -327,11 +327,11 @@ static void put_value(struct writer *w, int at)
     if (v->refused || w->out->out->size > w->e->out_max) {
         v->refused = VIEW_REPLY_TOO_LARGE;
         v->missed = true;
-        (void)engine_end(w->e, L, END_VIEW);
+        (void)engine_stop(w->e, L, STOP_VIEW);
     }
     switch (lua_type(L, at)) {
     case LUA_TSTRING: reply_bulk(w->out, string_at(L, at)); break;
-    case LUA_TNUMBER: reply_i64(w->out, whole(lua_tonumber(L, at))); break;
+    case LUA_TNUMBER: reply_i64(w->out, to_integer(lua_tonumber(L, at))); break;
     case LUA_TBOOLEAN: put_boolean(w, lua_toboolean(L, at)); break;
     case LUA_TTABLE: put_table(w, at); break;
     default: reply_nil(w->out);

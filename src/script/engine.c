@@ -7,7 +7,7 @@
 #define STRIDE_BYTES                                                                               \
     (32u << 20)           /* ... and what they may go through, if each takes the largest value */
 #define PARSE_BYTES 1024u /* of text between two looks */
-#define CALM        (8u << 20) /* bytes of garbage that a run may leave */
+#define GARBAGE_MAX        (8u << 20) /* bytes of garbage that a run may leave */
 #define ERR_NO_LUA  "ERR the Lua library of this node makes no state; scripts are not run here"
 
 #define SHARED_TIME_LIMITS 2  /* times limits.time_ns, for all the code of one evaluation */
@@ -19,7 +19,7 @@
 static void shorten_stride(struct script_engine *e, size_t size)
 {
     e->stride = size < STRIDE_BYTES / STRIDE_MIN ? (uint32_t)(STRIDE_BYTES / size) : STRIDE_MIN;
-    e->look_at = 0;
+    e->check_at = 0;
     engine_watch(e, e->running);
 }
 
@@ -44,28 +44,28 @@ static void *allocate(void *ctx, void *old, size_t had, size_t wanted)
 /* ---- limits ---- */
 
 /* Counts them. False: the run must end, and e->ending says why. */
-static bool may_take(struct script_engine *e, uint64_t steps)
+static bool charge_steps(struct script_engine *e, uint64_t steps)
 {
     e->steps += steps;
-    if (e->ending || e->steps < e->look_at) return !e->ending;
-    e->look_at = e->steps + e->stride;
-    if (e->steps > e->limits.steps || (e->scout.on && e->steps > e->scout.until))
-        e->ending = END_STEPS;
+    if (e->stop_reason || e->steps < e->check_at) return !e->stop_reason;
+    e->check_at = e->steps + e->stride;
+    if (e->steps > e->limits.steps || (e->key_discovery.active && e->steps > e->key_discovery.step_deadline))
+        e->stop_reason = STOP_STEPS;
     else if (e->host.now && e->host.now(e->host.ctx) - e->began > e->limits.time_ns)
-        e->ending = END_TIME;
-    return !e->ending;
+        e->stop_reason = STOP_TIME;
+    return !e->stop_reason;
 }
 
-int engine_end(struct script_engine *e, lua_State *L, enum ending why)
+int engine_stop(struct script_engine *e, lua_State *L, enum stop_reason why)
 {
-    e->ending = (uint8_t)why;
+    e->stop_reason = (uint8_t)why;
     lua_pushliteral(L, "the run has ended");
     return lua_error(L);
 }
 
 void engine_charge(struct script_engine *e, lua_State *L, uint64_t steps)
 {
-    if (!may_take(e, steps)) (void)engine_end(e, L, e->ending);
+    if (!charge_steps(e, steps)) (void)engine_stop(e, L, e->stop_reason);
 }
 
 static void count_hook(lua_State *L, lua_Debug *ar)
@@ -86,8 +86,8 @@ void engine_watch(struct script_engine *e, lua_State *L)
 static const char *next_text(lua_State *L, void *ctx, size_t *size)
 {
     struct reader *text = ctx;
-    *size = reader_left(text) < PARSE_BYTES ? reader_left(text) : PARSE_BYTES;
-    if (!*size || !may_take(engine_of(L), *size)) return NULL;
+    *size = reader_remaining(text) < PARSE_BYTES ? reader_remaining(text) : PARSE_BYTES;
+    if (!*size || !charge_steps(engine_of(L), *size)) return NULL;
     return (const char *)reader_take(text, *size).data;
 }
 
@@ -100,10 +100,10 @@ bool engine_compile(struct script_engine *e, lua_State *L, struct bytes text, co
     }
     /* The parser does not keep the name from the collector. Equal strings are one, so this does. */
     lua_pushstring(L, name);
-    bool fine = lua_load(L, next_text, &r, name) == 0;
+    bool ok = lua_load(L, next_text, &r, name) == 0;
     lua_remove(L, -2);
     engine_charge(e, L, 1); /* what was cut short at a limit is not the text */
-    return fine;
+    return ok;
 }
 
 /* ---- the state ---- */
@@ -128,7 +128,7 @@ bool engine_open(struct script_engine *e)
     }
     lua_settop(e->lua, 0);
     (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
-    e->used_calm = e->used;
+    e->used_after_gc = e->used;
     return true;
 }
 
@@ -141,32 +141,32 @@ static const char *open_error(const struct script_engine *e)
 /* Calls fn within the limits. False: an error is on top. */
 static bool run_bounded(struct script_engine *e, lua_CFunction fn)
 {
-    e->ending = END_NONE;
+    e->stop_reason = STOP_NONE;
     e->loading = false;
     e->version = 2;
     e->steps = 0;
-    e->look_at = e->stride = STRIDE_MAX;
+    e->check_at = e->stride = STRIDE_MAX;
     e->began = e->host.now ? e->host.now(e->host.ctx) : 0;
     e->random = RANDOM_UNSEEDED;
     e->used_max = e->used + e->limits.memory;
     json_begin(&e->json);
-    scout_begin(&e->scout);
+    key_discovery_begin(&e->key_discovery);
     engine_watch(e, e->lua);
     e->unbounded = false;
-    bool fine = lua_cpcall(e->lua, fn, NULL) == 0;
+    bool ok = lua_cpcall(e->lua, fn, NULL) == 0;
     e->unbounded = true; /* nobody would catch an error from here on */
-    return fine;
+    return ok;
 }
 
 static void run_end(struct script_engine *e)
 {
     lua_settop(e->lua, 0);
-    if (e->used > e->used_calm + CALM) {
+    if (e->used > e->used_after_gc + GARBAGE_MAX) {
         (void)lua_gc(e->lua, LUA_GCCOLLECT, 0);
-        e->used_calm = e->used;
+        e->used_after_gc = e->used;
     }
-    if (e->reply.capacity > CALM) buf_deinit(&e->reply);
-    if (e->text.capacity > CALM) buf_deinit(&e->text);
+    if (e->reply.capacity > GARBAGE_MAX) buf_deinit(&e->reply);
+    if (e->text.capacity > GARBAGE_MAX) buf_deinit(&e->text);
 }
 
 /* ---- the time that the scripts of one EXEC, or the libraries of one FUNCTION RESTORE, share ----
@@ -222,7 +222,7 @@ static void limit_text(const struct script_engine *e, struct buf *text)
         buf_printf(
             text,
             "ERR FUNCTION LOAD timeout: a library may only register functions as it is loaded");
-    else if (e->ending == END_TIME)
+    else if (e->stop_reason == STOP_TIME)
         buf_printf(text,
                    "ERR the script ran for more than %llu ms and was stopped; nothing was changed. "
                    "Let it do less at once, or raise lua-time-limit (CONFIG SET)",
@@ -250,13 +250,13 @@ bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *err
         buf_append_bytes(error, bytes_str(open_error(e)));
         return false;
     }
-    bool fine = run_bounded(e, fn);
-    if (!fine && e->ending)
+    bool ok = run_bounded(e, fn);
+    if (!ok && e->stop_reason)
         limit_text(e, error);
-    else if (!fine)
+    else if (!ok)
         error_text(e->lua, NULL, error);
     run_end(e);
-    return fine;
+    return ok;
 }
 
 /* ---- a run ---- */
@@ -305,7 +305,7 @@ static int run_protected(lua_State *L)
         convert_to_reply(e, L, lua_gettop(L));
         return 0;
     }
-    if (e->ending) return lua_error(L);
+    if (e->stop_reason) return lua_error(L);
     char name[SCRIPT_NAME_MAX + 1];
     put_name(e, name);
     buf_clear(&e->text);
@@ -319,7 +319,7 @@ static void run_failed(struct script_engine *e, struct view_mark mark, size_t be
     struct buf text = {0};
     view_rewind(e->view, mark);
     e->out->out->size = before;
-    if (e->ending)
+    if (e->stop_reason)
         limit_text(e, &text);
     else if (lua_isnil(e->lua, -1))
         buf_append_bytes(&text, buf_bytes(&e->text));
@@ -347,10 +347,10 @@ static void engine_run(struct script_runner *r, struct view *v, const struct scr
     e->view = v, e->call = call, e->out = out;
     e->out_max = v->reply ? v->reply_max : before + OUTPUT_MAX;
     e->read_only = call->read_only;
-    bool fine = run_bounded(e, run_protected);
-    scout_end(&e->scout, v);
-    ASSERT(e->ending != END_VIEW || v->missed);
-    if (!fine && !v->missed) run_failed(e, mark, before);
+    bool ok = run_bounded(e, run_protected);
+    key_discovery_end(&e->key_discovery, v);
+    ASSERT(e->stop_reason != STOP_VIEW || v->missed);
+    if (!ok && !v->missed) run_failed(e, mark, before);
     run_end(e);
     shared_time_charge(e, v, call->code);
     e->view = NULL, e->call = NULL, e->out = NULL;
@@ -370,9 +370,9 @@ static bool engine_compiles(struct script_runner *r, struct bytes code, struct b
     struct script_engine *e = (struct script_engine *)r;
     struct script_call call = {.code = code};
     e->call = &call;
-    bool fine = engine_protected(e, compile_protected, error);
+    bool ok = engine_protected(e, compile_protected, error);
     e->call = NULL;
-    return fine;
+    return ok;
 }
 
 static bool engine_describes(struct script_runner *r, struct view *v, struct bytes code,
@@ -380,9 +380,9 @@ static bool engine_describes(struct script_runner *r, struct view *v, struct byt
 {
     struct script_engine *e = (struct script_engine *)r;
     if (!shared_time_left(e, v)) return false;
-    bool fine = library_describe(r, code, functions, error);
-    if (fine) shared_time_charge(e, v, code);
-    return fine;
+    bool ok = library_describe(r, code, functions, error);
+    if (ok) shared_time_charge(e, v, code);
+    return ok;
 }
 
 /* ---- making and ending ---- */
@@ -404,7 +404,7 @@ void script_engine_free(struct script_engine *e)
     if (e->lua) lua_close(e->lua);
     map_deinit(&e->by_hash), map_deinit(&e->by_sha);
     buf_deinit(&e->reply), buf_deinit(&e->text);
-    scout_deinit(&e->scout);
+    key_discovery_deinit(&e->key_discovery);
     mem_free(e->args);
     mem_free(e);
 }

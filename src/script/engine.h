@@ -48,12 +48,12 @@ struct script_limits *script_engine_limits(struct script_engine *e);
 
 /* Bodies that were met, by their SHA1 as 40 hexadecimal digits, any case: the latest ones, within
  * the limits. _body: valid until something else is kept or run. */
-void script_engine_keep(struct script_engine *e, struct bytes body);
+void script_engine_cache_add(struct script_engine *e, struct bytes body);
 bool script_engine_body(struct script_engine *e, struct bytes sha, struct bytes *body);
-void script_engine_forget(struct script_engine *e); /* all of them */
+void script_engine_cache_clear(struct script_engine *e); /* all of them */
 /* Notes of a body that it comes to keys of other groups, or not; is that known? */
-void script_engine_note_abroad(struct script_engine *e, struct bytes body, bool abroad);
-bool script_engine_is_abroad(struct script_engine *e, struct bytes body);
+void script_engine_set_cross_group(struct script_engine *e, struct bytes body, bool cross_group);
+bool script_engine_is_cross_group(struct script_engine *e, struct bytes body);
 uint32_t script_engine_count(const struct script_engine *e);
 size_t script_engine_memory(const struct script_engine *e); /* bytes that Lua has */
 

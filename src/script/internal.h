@@ -25,11 +25,11 @@
 #define RANDOM_UNSEEDED   UINT64_MAX
 #define DEPTH_MAX         1000 /* of tables in each other */
 
-enum ending {
-    END_NONE,
-    END_VIEW, /* the view missed or refused: there is no answer */
-    END_TIME, /* the limits */
-    END_STEPS,
+enum stop_reason {
+    STOP_NONE,
+    STOP_VIEW, /* the view missed or refused: there is no answer */
+    STOP_TIME, /* the limits */
+    STOP_STEPS,
 };
 
 enum chunk_kind { CHUNK_SCRIPT, CHUNK_LIBRARY };
@@ -43,7 +43,7 @@ struct chunk {        /* code that was met */
     int ref;           /* compiled, in Lua's registry; LUA_NOREF: not yet */
     uint8_t flags;     /* enum script_flag; once compiled */
     bool declared;     /* it says what it does, by its flags */
-    bool abroad;       /* it comes to keys of other groups */
+    bool cross_group;       /* it comes to keys of other groups */
 };
 
 /* Of cjson. */
@@ -53,17 +53,17 @@ struct json_options {
     enum { JSON_INVALID_ERROR, JSON_INVALID_ON, JSON_INVALID_NULL } invalid;
 };
 
-#define SCOUT_SAMPLES 16
-struct scout {
-    bool on;                  /* the run is one */
+#define KEY_DISCOVERY_SAMPLES 16
+struct key_discovery {
+    bool active;                  /* the run is one */
     uint32_t commands;        /* that were really done */
     uint32_t guesses;         /* the view's, at the last guess */
-    uint64_t patience, until; /* steps that it has for a new key; at which it ends */
+    uint64_t step_budget, step_deadline; /* steps that it has for a new key; at which it ends */
     uint32_t samples;
     struct {
         const struct command *command;
         struct buf reply; /* its last */
-    } sample[SCOUT_SAMPLES];
+    } sample[KEY_DISCOVERY_SAMPLES];
 };
 
 struct script_engine {
@@ -72,7 +72,7 @@ struct script_engine {
     struct script_limits limits;
     lua_State *lua; /* NULL: not made yet */
     size_t used;    /* bytes that Lua has */
-    size_t used_max, used_calm;
+    size_t used_max, used_after_gc;
     bool unbounded;       /* used_max does not count: Lua could not bear a failure now */
     int globals, handler; /* references: what is behind _G, who sees errors first (sandbox.c) */
 
@@ -86,16 +86,16 @@ struct script_engine {
     const struct script_call *call;
     struct reply *out;
     size_t out_max;
-    uint8_t ending;     /* enum ending */
+    uint8_t stop_reason;     /* enum ending */
     lua_State *running; /* `lua`, or a coroutine */
     uint32_t stride;    /* steps between two looks at the limits */
     bool read_only, loading;
     uint8_t version; /* of RESP, by redis.setresp */
-    uint64_t steps, look_at, began;
+    uint64_t steps, check_at, began;
     uint64_t random; /* math.random's 48 bits; RANDOM_UNSEEDED */
     uint32_t registered;
     struct json_options json;
-    struct scout scout;
+    struct key_discovery key_discovery;
 
     struct bytes *args; /* of the command that is called */
     uint32_t args_capacity;
@@ -120,7 +120,7 @@ void engine_watch(struct script_engine *e, lua_State *L);
  * not return at a limit. */
 bool engine_compile(struct script_engine *e, lua_State *L, struct bytes text, const char *name);
 /* Ends the run; does not return. */
-int engine_end(struct script_engine *e, lua_State *L, enum ending why);
+int engine_stop(struct script_engine *e, lua_State *L, enum stop_reason why);
 /* Calls fn in protected mode with the engine's state; false: an error's text is in `error`. */
 bool engine_protected(struct script_engine *e, lua_CFunction fn, struct buf *error);
 bool engine_open(struct script_engine *e);
@@ -143,7 +143,7 @@ bool sandbox_push_hidden(lua_State *L, int at);
 void sandbox_push_list(lua_State *L, const struct cmd_args *a);
 
 /* safe_stdlib.c: replaces functions in Lua's libraries, which are open. */
-void guard_libraries(lua_State *L);
+void safe_stdlib_install(lua_State *L);
 
 /* api.c */
 void api_push(lua_State *L); /* the table `redis` */
@@ -151,13 +151,13 @@ void api_push(lua_State *L); /* the table `redis` */
 int api_error(lua_State *L, const char *text);
 
 /* key_discovery.c */
-void scout_begin(struct scout *s);                                             /* with each run */
-void scout_note(struct scout *s, const struct command *c, struct bytes reply); /* it was done */
+void key_discovery_begin(struct key_discovery *s);                                             /* with each run */
+void key_discovery_record_reply(struct key_discovery *s, const struct command *c, struct bytes reply); /* it was done */
 /* The view has missed as the command's keys were announced. True: the run goes on all the same,
  * with the reply in e->reply. */
-bool scout_guess(struct script_engine *e, const struct command *c);
-void scout_end(const struct scout *s, struct view *v);
-void scout_deinit(struct scout *s);
+bool key_discovery_guess(struct script_engine *e, const struct command *c);
+void key_discovery_end(const struct key_discovery *s, struct view *v);
+void key_discovery_deinit(struct key_discovery *s);
 
 /* convert.c */
 void convert_to_lua(struct script_engine *e, lua_State *L, struct bytes reply);
@@ -174,7 +174,7 @@ bool library_describe(struct script_runner *r, struct bytes code, struct buf *fu
 void json_begin(struct json_options *o);
 void json_push(lua_State *L);
 void msgpack_push(lua_State *L);
-void pack_push(lua_State *L);
+void struct_push(lua_State *L);
 void bit_push(lua_State *L);
 void match_register(lua_State *L); /* into the table on top, which is `string` */
 

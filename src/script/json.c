@@ -445,7 +445,7 @@ void json_begin(struct json_options *o)
                                .decode_invalid = true};
 }
 
-static int whole_option(lua_State *L, int at, int *value, int low, int high)
+static int integer_option(lua_State *L, int at, int *value, int low, int high)
 {
     char text[80];
     if (!lua_isnoneornil(L, at)) {
@@ -460,17 +460,17 @@ static int whole_option(lua_State *L, int at, int *value, int low, int high)
 
 static int json_encode_depth(lua_State *L)
 {
-    return whole_option(L, 1, &engine_of(L)->json.encode_depth, 1, DEPTH_MAX);
+    return integer_option(L, 1, &engine_of(L)->json.encode_depth, 1, DEPTH_MAX);
 }
 
 static int json_decode_depth(lua_State *L)
 {
-    return whole_option(L, 1, &engine_of(L)->json.decode_depth, 1, DEPTH_MAX);
+    return integer_option(L, 1, &engine_of(L)->json.decode_depth, 1, DEPTH_MAX);
 }
 
 static int json_precision(lua_State *L)
 {
-    return whole_option(L, 1, &engine_of(L)->json.precision, 1, 14);
+    return integer_option(L, 1, &engine_of(L)->json.precision, 1, 14);
 }
 
 static int json_sparse(lua_State *L)
@@ -479,8 +479,8 @@ static int json_sparse(lua_State *L)
     lua_settop(L, 3);
     if (!lua_isnil(L, 1)) o->sparse_convert = lua_toboolean(L, 1);
     lua_pushboolean(L, o->sparse_convert);
-    (void)whole_option(L, 2, &o->sparse_ratio, 0, INT32_MAX);
-    (void)whole_option(L, 3, &o->sparse_safe, 0, INT32_MAX);
+    (void)integer_option(L, 2, &o->sparse_ratio, 0, INT32_MAX);
+    (void)integer_option(L, 3, &o->sparse_safe, 0, INT32_MAX);
     return 3;
 }
 

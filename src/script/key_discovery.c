@@ -10,55 +10,55 @@
 #include "script/internal.h"
 
 #define SAMPLE_BYTES (16u << 10)
-#define PATIENCE     16 /* times the steps between two commands so far, without a new key */
+#define STEP_BUDGET_FACTOR     16 /* times the steps between two commands so far, without a new key */
 
-void scout_begin(struct scout *s)
+void key_discovery_begin(struct key_discovery *s)
 {
-    s->on = false;
+    s->active = false;
     s->samples = s->commands = 0;
 }
 
-void scout_deinit(struct scout *s)
+void key_discovery_deinit(struct key_discovery *s)
 {
-    for (uint32_t i = 0; i < SCOUT_SAMPLES; i++) buf_deinit(&s->sample[i].reply);
+    for (uint32_t i = 0; i < KEY_DISCOVERY_SAMPLES; i++) buf_deinit(&s->sample[i].reply);
 }
 
 /* s->samples: there is none. */
-static uint32_t sample_of(const struct scout *s, const struct command *c)
+static uint32_t sample_of(const struct key_discovery *s, const struct command *c)
 {
     uint32_t i = 0;
     while (i < s->samples && s->sample[i].command != c) i++;
     return i;
 }
 
-void scout_note(struct scout *s, const struct command *c, struct bytes reply)
+void key_discovery_record_reply(struct key_discovery *s, const struct command *c, struct bytes reply)
 {
     uint32_t i = sample_of(s, c);
     s->commands++;
-    if (i == SCOUT_SAMPLES || reply.size > SAMPLE_BYTES) return;
+    if (i == KEY_DISCOVERY_SAMPLES || reply.size > SAMPLE_BYTES) return;
     if (i == s->samples) s->sample[s->samples++].command = c;
     buf_clear(&s->sample[i].reply);
     buf_append_bytes(&s->sample[i].reply, reply);
 }
 
-bool scout_guess(struct script_engine *e, const struct command *c)
+bool key_discovery_guess(struct script_engine *e, const struct command *c)
 {
-    struct scout *s = &e->scout;
+    struct key_discovery *s = &e->key_discovery;
     struct view *v = e->view;
     uint32_t i = sample_of(s, c);
-    if (!v->untouched || !v->guesses || i == s->samples) return false;
-    if (!s->on) s->patience = PATIENCE * (e->steps + e->stride) / s->commands;
-    if (!s->on || v->guesses < s->guesses) s->until = e->steps + s->patience;
-    s->on = true;
+    if (!v->touch_denied || !v->guesses || i == s->samples) return false;
+    if (!s->active) s->step_budget = STEP_BUDGET_FACTOR * (e->steps + e->stride) / s->commands;
+    if (!s->active || v->guesses < s->guesses) s->step_deadline = e->steps + s->step_budget;
+    s->active = true;
     s->guesses = v->guesses;
-    v->missed = v->untouched = false; /* until scout_end */
+    v->missed = v->touch_denied = false; /* until scout_end */
     buf_append_bytes(&e->reply, buf_bytes(&s->sample[i].reply));
     return true;
 }
 
-void scout_end(const struct scout *s, struct view *v)
+void key_discovery_end(const struct key_discovery *s, struct view *v)
 {
-    if (!s->on) return;
-    v->missed = v->untouched = true;
+    if (!s->active) return;
+    v->missed = v->touch_denied = true;
     v->refused = VIEW_ALLOWED;
 }

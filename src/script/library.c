@@ -97,7 +97,7 @@ static void check_name(lua_State *L, struct registering *r)
     size_t size;
     const char *name = lua_tolstring(L, 2, &size);
     if (r->error) return;
-    if (!script_name_sound(bytes_of(name, size))) {
+    if (!script_name_valid(bytes_of(name, size))) {
         r->error = FUNCTION_NO_NAME;
         return;
     }
@@ -207,7 +207,7 @@ static int describe_protected(lua_State *L)
     lua_setfield(L, LUA_REGISTRYINDEX, REGISTRY);
     e->loading = true;
     if (lua_pcall(L, 0, 0, 1)) {
-        if (e->ending) return lua_error(L);
+        if (e->stop_reason) return lua_error(L);
         lua_pushliteral(L, "ERR Error registering functions: ");
         if (lua_istable(L, -2))
             lua_pushliteral(L, "err"), lua_rawget(L, -3);
@@ -235,8 +235,8 @@ bool library_describe(struct script_runner *r, struct bytes code, struct buf *fu
     struct script_call call = {.code = code};
     e->call = &call;
     e->described = functions;
-    bool fine = engine_protected(e, describe_protected, error);
+    bool ok = engine_protected(e, describe_protected, error);
     e->call = NULL;
     e->described = NULL;
-    return fine;
+    return ok;
 }

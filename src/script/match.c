@@ -97,7 +97,7 @@ static bool single(struct matcher *m, const uint8_t *s, const uint8_t *p, const 
 
 /* ---- items ---- */
 
-static const uint8_t *most_of(struct matcher *m, const uint8_t *s, const uint8_t *p,
+static const uint8_t *match_greedy(struct matcher *m, const uint8_t *s, const uint8_t *p,
                               const uint8_t *end)
 {
     ptrdiff_t count = 0;
@@ -109,7 +109,7 @@ static const uint8_t *most_of(struct matcher *m, const uint8_t *s, const uint8_t
     return NULL;
 }
 
-static const uint8_t *least_of(struct matcher *m, const uint8_t *s, const uint8_t *p,
+static const uint8_t *match_lazy(struct matcher *m, const uint8_t *s, const uint8_t *p,
                                const uint8_t *end)
 {
     for (;; s++) {
@@ -171,7 +171,7 @@ static const uint8_t *capture_end(struct matcher *m, const uint8_t *s, const uin
 }
 
 /* %1: what was captured, again. */
-static const uint8_t *captured_again(struct matcher *m, const uint8_t *s, uint8_t digit)
+static const uint8_t *match_backreference(struct matcher *m, const uint8_t *s, uint8_t digit)
 {
     int i = digit - '1';
     if (i < 0 || i >= m->level || m->capture[i].size == OPEN)
@@ -188,17 +188,17 @@ static const uint8_t *class_item(struct matcher *m, const uint8_t **s, const uin
                                  bool *more)
 {
     const uint8_t *end = class_end(m, *p), *to;
-    uint8_t often = end < m->pattern_end ? *end : 0;
+    uint8_t quantifier = end < m->pattern_end ? *end : 0;
     *more = false;
-    switch (often) {
+    switch (quantifier) {
     case '?':
         if (single(m, *s, *p, end) && (to = match_here(m, *s + 1, end + 1))) return to;
         *p = end + 1;
         *more = true;
         return NULL;
-    case '*': return most_of(m, *s, *p, end);
-    case '+': return single(m, *s, *p, end) ? most_of(m, *s + 1, *p, end) : NULL;
-    case '-': return least_of(m, *s, *p, end);
+    case '*': return match_greedy(m, *s, *p, end);
+    case '+': return single(m, *s, *p, end) ? match_greedy(m, *s + 1, *p, end) : NULL;
+    case '-': return match_lazy(m, *s, *p, end);
     default:
         if (!single(m, *s, *p, end)) return NULL;
         (*s)++;
@@ -225,7 +225,7 @@ static const uint8_t *match_items(struct matcher *m, const uint8_t *s, const uin
         } else if (*p == '%' && second == 'f') {
             return frontier(m, s, p + 2);
         } else if (*p == '%' && isdigit(second)) {
-            if (!(s = captured_again(m, s, second))) return NULL;
+            if (!(s = match_backreference(m, s, second))) return NULL;
             p += 2;
         } else {
             const uint8_t *to = class_item(m, &s, &p, &more);

@@ -184,7 +184,7 @@ static int bad_format(struct unpacker *u)
 static uint64_t take_big(struct unpacker *u, int bytes)
 {
     uint64_t v = 0;
-    if (reader_left(&u->in) < (size_t)bytes) (void)luaL_error(u->L, "Missing bytes in input.");
+    if (reader_remaining(&u->in) < (size_t)bytes) (void)luaL_error(u->L, "Missing bytes in input.");
     while (bytes--) v = v << 8 | reader_u8(&u->in);
     return v;
 }
@@ -193,7 +193,7 @@ static void unpack_value(struct unpacker *u, int depth);
 
 static void unpack_string(struct unpacker *u, uint64_t size)
 {
-    if (size > reader_left(&u->in)) (void)luaL_error(u->L, "Missing bytes in input.");
+    if (size > reader_remaining(&u->in)) (void)luaL_error(u->L, "Missing bytes in input.");
     struct bytes s = reader_take(&u->in, (size_t)size);
     lua_pushlstring(u->L, s.size ? (const char *)s.data : "", s.size);
 }
@@ -278,7 +278,7 @@ static void unpack_value(struct unpacker *u, int depth)
 }
 
 /* limit 0: all. With a limit, or of one: the offset of what follows (-1: the end) comes first. */
-static int unpack(lua_State *L, int limit, int64_t offset, bool says_offset)
+static int unpack(lua_State *L, int limit, int64_t offset, bool returns_offset)
 {
     size_t size;
     const char *text = luaL_checklstring(L, 1, &size);
@@ -291,14 +291,14 @@ static int unpack(lua_State *L, int limit, int64_t offset, bool says_offset)
     struct unpacker u = {engine_of(L), L,
                          reader_of(bytes_of(text + offset, size - (size_t)offset))};
     int count = 0, before = lua_gettop(L);
-    if (says_offset) lua_pushnil(L);
-    for (; reader_left(&u.in) && (limit == 0 || count < limit); count++) unpack_value(&u, 0);
-    if (says_offset) {
-        int64_t next = reader_left(&u.in) ? (int64_t)(size - reader_left(&u.in)) : -1;
+    if (returns_offset) lua_pushnil(L);
+    for (; reader_remaining(&u.in) && (limit == 0 || count < limit); count++) unpack_value(&u, 0);
+    if (returns_offset) {
+        int64_t next = reader_remaining(&u.in) ? (int64_t)(size - reader_remaining(&u.in)) : -1;
         lua_pushnumber(L, (lua_Number)next);
         lua_replace(L, before + 1);
     }
-    return count + says_offset;
+    return count + returns_offset;
 }
 
 static int msgpack_unpack(lua_State *L)

@@ -18,7 +18,7 @@ static int original(lua_State *L)
 }
 
 /* Calls the first upvalue with all arguments. */
-static int pass_on(lua_State *L)
+static int call_upvalue(lua_State *L)
 {
     lua_pushvalue(L, lua_upvalueindex(1));
     lua_insert(L, 1);
@@ -47,23 +47,23 @@ static int guard_pcall(lua_State *L)
 
 /* A handler runs before its error is caught, that is inside the hook that has ended the run, where
  * no hook looks at it: so it does not run then. */
-static int handle_unless_ending(lua_State *L)
+static int handle_unless_stopping(lua_State *L)
 {
-    return engine_of(L)->ending ? 1 : pass_on(L);
+    return engine_of(L)->stop_reason ? 1 : call_upvalue(L);
 }
 
 static int guard_xpcall(lua_State *L)
 {
     if (lua_isfunction(L, 2)) {
         lua_settop(L, 2);
-        lua_pushcclosure(L, handle_unless_ending, 1);
+        lua_pushcclosure(L, handle_unless_stopping, 1);
     }
     return catching(L);
 }
 
 /* A coroutine that does not run has nobody to catch its errors, so its stack must not fail to
  * grow: by that much the limit may be passed, once. */
-static void make_room(struct script_engine *e, lua_State *L, lua_State *coroutine, int values)
+static void reserve_stack(struct script_engine *e, lua_State *L, lua_State *coroutine, int values)
 {
     if (e->used > e->used_max) (void)luaL_error(L, "not enough memory");
     e->unbounded = true;
@@ -77,7 +77,7 @@ static int guard_resume(lua_State *L)
     struct script_engine *e = engine_of(L);
     lua_State *coroutine = lua_tothread(L, 1);
     luaL_argcheck(L, coroutine, 1, "coroutine expected");
-    make_room(e, L, coroutine, lua_gettop(L));
+    reserve_stack(e, L, coroutine, lua_gettop(L));
     engine_watch(e, coroutine);
     /* Protected, for whatever happens it is L that goes on. */
     lua_pushvalue(L, lua_upvalueindex(1));
@@ -168,7 +168,7 @@ static int guard_remove(lua_State *L)
 static int counted_call(lua_State *L)
 {
     engine_charge(engine_of(L), L, 1);
-    return pass_on(L);
+    return call_upvalue(L);
 }
 
 static int counted_less(lua_State *L)
@@ -299,7 +299,7 @@ static const struct guard {
     {"string", "rep", guard_rep},
 };
 
-void guard_libraries(lua_State *L)
+void safe_stdlib_install(lua_State *L)
 {
     /* Lua makes these texts where nobody catches errors; while they exist that takes no memory. */
     static const char *const kept[] = {"C stack overflow", "error in error handling",

@@ -16,7 +16,7 @@ static int handle_error(lua_State *L)
 {
     lua_Debug ar = {0};
     bool placed = false;
-    if (engine_of(L)->ending) return 1;
+    if (engine_of(L)->stop_reason) return 1;
     for (int level = 1; !placed && lua_getstack(L, level, &ar); level++)
         placed = lua_getinfo(L, "Sl", &ar) && ar.what[0] != 'C';
     lua_createtable(L, 0, 3);
@@ -193,10 +193,10 @@ void sandbox_make(struct script_engine *e, lua_State *L)
         void (*push)(lua_State *L);
     } library[] = {{"string", string_push},       {"table", table_push}, {"math", math_push},
                    {"coroutine", coroutine_push}, {"redis", api_push},   {"cjson", json_push},
-                   {"cmsgpack", msgpack_push},    {"struct", pack_push}, {"bit", bit_push}};
+                   {"cmsgpack", msgpack_push},    {"struct", struct_push}, {"bit", bit_push}};
     for (size_t i = 0; i < sizeof open / sizeof *open; i++)
         lua_pushcfunction(L, open[i]), lua_call(L, 0, 0);
-    guard_libraries(L);
+    safe_stdlib_install(L);
     base_push(L);
     for (size_t i = 0; i < sizeof library / sizeof *library; i++) {
         library[i].push(L);

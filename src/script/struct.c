@@ -231,7 +231,7 @@ static int struct_size(lua_State *L)
     return 1;
 }
 
-void pack_push(lua_State *L)
+void struct_push(lua_State *L)
 {
     static const luaL_Reg fns[] = {
         {"pack", struct_pack}, {"unpack", struct_unpack}, {"size", struct_size}, {NULL, NULL}};

@@ -55,17 +55,17 @@ void effects_merge(struct buf *out, uint32_t group, uint64_t sealed, bool dense_
     buf_u64(out, sealed);
 }
 
-void effects_snap(struct buf *out, uint64_t cut, uint64_t ttl_ms)
+void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms)
 {
-    buf_u8(out, EFFECT_SNAP);
-    buf_u64(out, cut);
+    buf_u8(out, EFFECT_DB_SNAPSHOT);
+    buf_u64(out, snapshot_id);
     buf_u64(out, ttl_ms);
 }
 
 int effects_next(struct reader *r, struct effect *e)
 {
     *e = (struct effect){0};
-    if (reader_left(r) == 0) return r->bad ? -1 : 0;
+    if (reader_remaining(r) == 0) return r->bad ? -1 : 0;
 
     e->op = reader_u8(r);
     switch (e->op) {
@@ -102,8 +102,8 @@ int effects_next(struct reader *r, struct effect *e)
         e->group = reader_u32(r);
         e->sealed = reader_u64(r);
         break;
-    case EFFECT_SNAP:
-        e->cut = reader_u64(r);
+    case EFFECT_DB_SNAPSHOT:
+        e->snapshot_id = reader_u64(r);
         e->ttl_ms = reader_u64(r);
         break;
     default: return -1;

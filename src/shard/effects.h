@@ -24,11 +24,11 @@ enum effect_op {
     EFFECT_SPLIT,
     EFFECT_SEAL,
     EFFECT_MERGE,
-    EFFECT_SNAP,
+    EFFECT_DB_SNAPSHOT,
     EFFECT_COUNT_IN,   /* is read as a COUNT */
     EFFECT_MERGE_DENSE /* is read as a MERGE with dense_ids */
 };
-#define EFFECT_MERGE_DENSE_LEVEL 3
+#define EFFECT_MERGE_DENSE_VERSION 3
 
 struct effect {
     uint8_t op;
@@ -37,7 +37,7 @@ struct effect {
     uint32_t group;
     uint64_t sealed; /* MERGE: where the other group was sealed; SEAL: 1, or 0 to open it again */
     bool dense_ids;  /* MERGE: the merged group skips no more object ids than it must */
-    uint64_t cut;    /* SNAP */
+    uint64_t snapshot_id;    /* SNAP */
     uint64_t ttl_ms; /* SNAP; 0: what was kept for it is let go of */
     int64_t delta;
     struct bytes key, value; /* TRASH: key is the prefix; SPLIT: value is the configuration */
@@ -51,9 +51,9 @@ void effects_count(struct buf *out, uint16_t slot, uint8_t db, int64_t delta);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);
 void effects_seal(struct buf *out, bool on);
 void effects_merge(struct buf *out, uint32_t group, uint64_t sealed, bool dense_ids);
-void effects_snap(struct buf *out, uint64_t cut, uint64_t ttl_ms);
+void effects_db_snapshot(struct buf *out, uint64_t snapshot_id, uint64_t ttl_ms);
 
-static inline bool effect_is_alone(const struct effect *e)
+static inline bool effect_needs_own_entry(const struct effect *e)
 {
     return e->op >= EFFECT_SPLIT && e->op <= EFFECT_MERGE;
 }

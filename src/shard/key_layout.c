@@ -44,49 +44,49 @@ void keys_sub(struct buf *out, uint16_t slot, uint64_t objid, struct bytes membe
     buf_append_bytes(out, member);
 }
 
-static void put_due(struct buf *out, uint16_t slot, uint64_t ms, struct keys_due due)
+static void put_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct keys_expiry_target target)
 {
-    keys_kind(out, slot, due.db ? KEYS_DB_DUE : due.kind);
+    keys_kind(out, slot, target.db ? KEYS_DB_EXPIRY : target.kind);
     put_be(out, ms, 8);
-    if (due.db) buf_u8(out, due.kind), buf_u8(out, due.db);
-    buf_append_bytes(out, due.key);
+    if (target.db) buf_u8(out, target.kind), buf_u8(out, target.db);
+    buf_append_bytes(out, target.key);
 }
 
-struct keys_due keys_due_of(struct bytes row)
+struct keys_expiry_target keys_expiry_parse(struct bytes row)
 {
-    struct bytes rest = keys_user(row, KEYS_EXPIRY_HEAD);
-    if (row.data[2] != KEYS_DB_DUE) return (struct keys_due){row.data[2], 0, rest};
-    return (struct keys_due){rest.data[0], rest.data[1], keys_user(row, KEYS_DB_DUE_HEAD)};
+    struct bytes rest = keys_suffix(row, KEYS_EXPIRY_HEAD);
+    if (row.data[2] != KEYS_DB_EXPIRY) return (struct keys_expiry_target){row.data[2], 0, rest};
+    return (struct keys_expiry_target){rest.data[0], rest.data[1], keys_suffix(row, KEYS_DB_EXPIRY_HEAD)};
 }
 
 void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key)
 {
-    put_due(out, slot, ms, (struct keys_due){KEYS_EXPIRY, db, key});
+    put_expiry(out, slot, ms, (struct keys_expiry_target){KEYS_EXPIRY, db, key});
 }
 
-void keys_once(struct buf *out, uint16_t slot, struct bytes token)
+void keys_idempotency(struct buf *out, uint16_t slot, struct bytes token)
 {
-    keys_kind(out, slot, KEYS_ONCE);
+    keys_kind(out, slot, KEYS_IDEMPOTENCY);
     buf_append_bytes(out, token);
 }
 
-void keys_once_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes token)
+void keys_idempotency_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes token)
 {
-    keys_kind(out, slot, KEYS_ONCE_EXPIRY);
+    keys_kind(out, slot, KEYS_IDEMPOTENCY_EXPIRY);
     put_be(out, ms, 8);
     buf_append_bytes(out, token);
 }
 
-void keys_ahead(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid)
+void keys_staged(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid)
 {
-    keys_kind(out, slot, KEYS_AHEAD);
+    keys_kind(out, slot, KEYS_STAGED);
     put_be(out, ms, 8);
     put_be(out, objid, 8);
 }
 
-void keys_fields(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key)
+void keys_field_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key)
 {
-    put_due(out, slot, ms, (struct keys_due){KEYS_FIELDS, db, key});
+    put_expiry(out, slot, ms, (struct keys_expiry_target){KEYS_FIELD_EXPIRY, db, key});
 }
 
 void keys_system(struct buf *out, struct bytes suffix)
@@ -95,10 +95,10 @@ void keys_system(struct buf *out, struct bytes suffix)
     buf_append_bytes(out, suffix);
 }
 
-void keys_txn(struct buf *out, uint16_t slot, uint64_t who, uint64_t seq)
+void keys_txn(struct buf *out, uint16_t slot, uint64_t coordinator, uint64_t seq)
 {
     keys_kind(out, slot, KEYS_TXN);
-    put_be(out, who, 8);
+    put_be(out, coordinator, 8);
     put_be(out, seq, 8);
 }
 

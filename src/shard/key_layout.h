@@ -36,13 +36,13 @@
 #define KEYS_PAGE        0x05 /* these two are never stored: redis/command/scan_txn.h, redis/internal/staged_copy.h */
 #define KEYS_COPY        0x06
 #define KEYS_META        'm'
-#define KEYS_ONCE        'o'
+#define KEYS_IDEMPOTENCY        'o'
 #define KEYS_SUB         's'
 #define KEYS_EXPIRY      'x'
-#define KEYS_ONCE_EXPIRY 'y' /* the next ones: they are swept together */
-#define KEYS_AHEAD       'z'
-#define KEYS_FIELDS      '{'
-#define KEYS_DB_DUE      '|'
+#define KEYS_IDEMPOTENCY_EXPIRY 'y' /* the next ones: they are swept together */
+#define KEYS_STAGED       'z'
+#define KEYS_FIELD_EXPIRY      '{'
+#define KEYS_DB_EXPIRY      '|'
 #define KEYS_DB_META     0x80
 #define KEYS_APPLIED     'a'
 #define KEYS_RECORDS     0xffff /* in place of a slot: behind them all */
@@ -53,21 +53,21 @@
 #define KEYS_META_HEAD   9  /* bytes before the user's key in a meta key */
 #define KEYS_SUB_HEAD    11 /* bytes before the member in a sub key, and the size of a sub prefix */
 #define KEYS_EXPIRY_HEAD 11 /* of all five kinds */
-#define KEYS_DB_DUE_HEAD 13
+#define KEYS_DB_EXPIRY_HEAD 13
 #define KEYS_TXN_HEAD    3
-#define KEYS_ONCE_HEAD   3
+#define KEYS_IDEMPOTENCY_HEAD   3
 
 /* Each clears `out` and writes one key. */
 void keys_meta(struct buf *out, uint16_t slot, uint8_t db, struct bytes key);
 void keys_sub(struct buf *out, uint16_t slot, uint64_t objid,
               struct bytes member); /* member empty: the prefix of the object */
 void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
-void keys_once(struct buf *out, uint16_t slot, struct bytes token);
-void keys_once_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes token);
-void keys_ahead(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid);
-void keys_fields(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
+void keys_idempotency(struct buf *out, uint16_t slot, struct bytes token);
+void keys_idempotency_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct bytes token);
+void keys_staged(struct buf *out, uint16_t slot, uint64_t ms, uint64_t objid);
+void keys_field_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key);
 void keys_system(struct buf *out, struct bytes suffix);
-void keys_txn(struct buf *out, uint16_t slot, uint64_t who, uint64_t seq);
+void keys_txn(struct buf *out, uint16_t slot, uint64_t coordinator, uint64_t seq);
 void keys_applied(struct buf *out, uint32_t group);
 uint32_t keys_applied_group(struct bytes key); /* UINT32_MAX: no such key */
 /* Start of everything of `slot`, or of one kind in it. slot may be SLOT_COUNT: the end of all
@@ -79,11 +79,11 @@ uint64_t keys_h48(struct bytes key);
 void keys_meta_from(struct buf *out, uint16_t slot, uint8_t db, uint64_t h48);
 
 /* What a row that says when is about. */
-struct keys_due {
+struct keys_expiry_target {
     uint8_t kind, db; /* KEYS_EXPIRY to KEYS_FIELDS */
     struct bytes key;
 };
-struct keys_due keys_due_of(struct bytes row);
+struct keys_expiry_target keys_expiry_parse(struct bytes row);
 
 static inline uint8_t keys_meta_kind(uint8_t db)
 {
@@ -100,7 +100,7 @@ static inline bool keys_is_system(struct bytes engine_key)
     return engine_key.size >= KEYS_SYSTEM_HEAD && be16_get(engine_key.data) == 0 &&
            engine_key.data[2] == KEYS_SYSTEM;
 }
-static inline struct bytes keys_user(struct bytes engine_key, size_t head)
+static inline struct bytes keys_suffix(struct bytes engine_key, size_t head)
 {
     return (struct bytes){engine_key.data + head, engine_key.size - head};
 }

@@ -5,56 +5,56 @@
 #include "base/mutant.h"
 
 /* The claims on one key. Both lists have the oldest claim first. */
-struct key_line {
+struct key_queue {
     uint64_t hash;
     struct list shared, exclusive;
 };
 
-struct claim_place {
+struct claim_entry {
     struct list link;         /* in one list of its line */
-    struct claim_place *next; /* of the same claim */
-    struct key_line *line;
+    struct claim_entry *next; /* of the same claim */
+    struct key_queue *key_queue;
     struct lock_claim *claim;
 };
 
 static struct lock_claim *claim_at(const struct list *link)
 {
-    return LIST_OF(link, struct claim_place, link)->claim;
+    return LIST_OF(link, struct claim_entry, link)->claim;
 }
 
 /* ---- adding and removing ---- */
 
-static struct key_line *line_get_or_add(struct lock_queue *q, uint64_t hash)
+static struct key_queue *key_queue_get_or_add(struct lock_queue *q, uint64_t hash)
 {
-    struct key_line *line = map_get(&q->keys, hash);
-    if (line) return line;
-    line = mem_alloc(sizeof *line);
-    line->hash = hash;
-    list_init(&line->shared);
-    list_init(&line->exclusive);
-    map_put(&q->keys, hash, line);
-    return line;
+    struct key_queue *key_queue = map_get(&q->keys, hash);
+    if (key_queue) return key_queue;
+    key_queue = mem_alloc(sizeof *key_queue);
+    key_queue->hash = hash;
+    list_init(&key_queue->shared);
+    list_init(&key_queue->exclusive);
+    map_put(&q->keys, hash, key_queue);
+    return key_queue;
 }
 
-static void place_add(void *ctx, enum lock_mode mode, struct bytes key)
+static void entry_add(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct lock_claim *claim = ctx;
     if (mode == LOCK_GROUP) return; /* a walk closes the group in its own way (txn_locks.c) */
-    struct key_line *line = line_get_or_add(claim->queue, hash64(key, 0));
-    struct list *head = mode == LOCK_SHARED ? &line->shared : &line->exclusive, *before = head;
+    struct key_queue *key_queue = key_queue_get_or_add(claim->queue, hash64(key, 0));
+    struct list *head = mode == LOCK_SHARED ? &key_queue->shared : &key_queue->exclusive, *before = head;
     while (before->prev != head && locks_older(&claim->request, &claim_at(before->prev)->request))
         before = before->prev;
-    struct claim_place *place = mem_alloc(sizeof *place);
-    *place = (struct claim_place){.next = claim->places, .line = line, .claim = claim};
-    claim->places = place;
-    list_push(before, &place->link);
+    struct claim_entry *entry = mem_alloc(sizeof *entry);
+    *entry = (struct claim_entry){.next = claim->entries, .key_queue = key_queue, .claim = claim};
+    claim->entries = entry;
+    list_push(before, &entry->link);
 }
 
 void lock_queue_extend(struct lock_claim *claim, struct bytes items)
 {
     buf_append_bytes(&claim->items, items);
     claim->request.items = buf_bytes(&claim->items);
-    locks_items(items, place_add, claim);
+    locks_items(items, entry_add, claim);
 }
 
 struct lock_claim *lock_queue_add(struct lock_queue *q, const struct lock_request *request,
@@ -71,13 +71,13 @@ struct lock_claim *lock_queue_add(struct lock_queue *q, const struct lock_reques
 void lock_queue_remove(struct lock_claim *claim)
 {
     struct lock_queue *q = claim->queue;
-    for (struct claim_place *place = claim->places, *next; place; place = next) {
-        struct key_line *line = place->line;
-        next = place->next;
-        list_remove(&place->link);
-        mem_free(place);
-        if (list_empty(&line->shared) && list_empty(&line->exclusive))
-            mem_free(map_remove(&q->keys, line->hash));
+    for (struct claim_entry *entry = claim->entries, *next; entry; entry = next) {
+        struct key_queue *key_queue = entry->key_queue;
+        next = entry->next;
+        list_remove(&entry->link);
+        mem_free(entry);
+        if (list_empty(&key_queue->shared) && list_empty(&key_queue->exclusive))
+            mem_free(map_remove(&q->keys, key_queue->hash));
     }
     q->pops -= claim->pops;
     if (--q->claims == 0) map_deinit(&q->keys);
@@ -89,7 +89,7 @@ void lock_queue_remove(struct lock_claim *claim)
 
 struct search {
     const struct lock_queue *queue;
-    const struct locks *locks;
+    const struct lock_table *locks;
     const struct lock_request *request;
     uint64_t now;
     struct lock_claim *found;
@@ -100,7 +100,7 @@ static void search_list(struct search *s, const struct list *head, struct bytes 
                         enum lock_mode mode)
 {
     if (s->found || list_empty(head)) return;
-    bool covers_all = locks_bar(s->locks, key, mode) || MUTANT(MUTANT_LOCK_STALLED_CLAIMS);
+    bool covers_all = locks_conflict(s->locks, key, mode) || MUTANT(MUTANT_LOCK_STALLED_CLAIMS);
     for (const struct list *l = head->next; l != head && !s->found; l = l->next) {
         struct lock_claim *claim = claim_at(l);
         if (!locks_older(&claim->request, s->request)) return;
@@ -112,13 +112,13 @@ static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct search *s = ctx;
     if (s->found || mode == LOCK_GROUP) return;
-    const struct key_line *line = map_get(&s->queue->keys, hash64(key, 0));
-    if (!line || locks_has(s->locks, s->request->id, key, mode)) return;
-    search_list(s, &line->exclusive, key, LOCK_EXCLUSIVE);
-    if (mode != LOCK_SHARED) search_list(s, &line->shared, key, LOCK_SHARED);
+    const struct key_queue *key_queue = map_get(&s->queue->keys, hash64(key, 0));
+    if (!key_queue || locks_has(s->locks, s->request->id, key, mode)) return;
+    search_list(s, &key_queue->exclusive, key, LOCK_EXCLUSIVE);
+    if (mode != LOCK_SHARED) search_list(s, &key_queue->shared, key, LOCK_SHARED);
 }
 
-struct lock_claim *lock_queue_ahead(const struct lock_queue *q, const struct locks *locks,
+struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q, const struct lock_table *locks,
                                     const struct lock_request *request, uint64_t now)
 {
     struct search s = {q, locks, request, now, NULL};
@@ -129,8 +129,8 @@ struct lock_claim *lock_queue_ahead(const struct lock_queue *q, const struct loc
 void lock_queue_pops(const struct lock_queue *q, struct bytes key,
                      void (*each)(void *ctx, struct lock_claim *claim), void *ctx)
 {
-    const struct key_line *line = q->pops ? map_get(&q->keys, hash64(key, 0)) : NULL;
-    if (!line) return;
-    for (const struct list *l = line->exclusive.next; l != &line->exclusive; l = l->next)
+    const struct key_queue *key_queue = q->pops ? map_get(&q->keys, hash64(key, 0)) : NULL;
+    if (!key_queue) return;
+    for (const struct list *l = key_queue->exclusive.next; l != &key_queue->exclusive; l = l->next)
         if (claim_at(l)->pops) each(ctx, claim_at(l));
 }

@@ -22,15 +22,15 @@ struct lock_queue {
     uint32_t pops; /* claims of blocking pops */
 };
 
-struct claim_place;
+struct claim_entry;
 
 struct lock_claim {
     struct lock_queue *queue;
     struct lock_request request; /* its items are `items` */
     struct buf items;
-    struct claim_place *places;
+    struct claim_entry *entries;
     bool pops;     /* it is a blocking pop's */
-    bool followed; /* a younger request has waited behind it */
+    bool has_waiters; /* a younger request has waited behind it */
     /* The remaining fields are set by the caller, and begin as zero. */
     uint64_t stalls_at;                   /* ns: the claim is stalled from then on */
     uint64_t since;                       /* ns: when it began to wait */
@@ -46,7 +46,7 @@ void lock_queue_remove(struct lock_claim *claim); /* and frees it */
 
 /* Returns an older claim that the request must wait behind, or NULL. A request does not wait for a
  * lock that its transaction already has in `locks`. */
-struct lock_claim *lock_queue_ahead(const struct lock_queue *q, const struct locks *locks,
+struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q, const struct lock_table *locks,
                                     const struct lock_request *request, uint64_t now);
 
 /* Visits the claims of blocking pops on the key. `each` must not add or remove claims. */

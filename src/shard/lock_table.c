@@ -33,16 +33,16 @@ static struct item item_of(enum lock_mode mode, struct bytes key)
 
 static bool item_next(struct reader *r, struct item *i)
 {
-    if (!reader_left(r)) return false;
+    if (!reader_remaining(r)) return false;
     enum lock_mode mode = reader_u8(r);
     *i = item_of(mode, reader_blob(r));
     return true;
 }
 
-bool locks_items_sound(struct bytes items)
+bool locks_items_valid(struct bytes items)
 {
     struct reader r = reader_of(items);
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         uint8_t mode = reader_u8(&r);
         struct bytes key = reader_blob(&r);
         if (r.bad || mode > LOCK_GROUP || (mode >= LOCK_RECORD && key.size < 2)) return false;
@@ -67,24 +67,24 @@ void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode
 
 static uint64_t id_hash(struct txn_id t)
 {
-    return hash_mix(t.who) ^ t.seq;
+    return hash_mix(t.coordinator) ^ t.seq;
 }
 
-struct lock_owner *locks_find(const struct locks *l, struct txn_id id)
+struct lock_owner *locks_find(const struct lock_table *l, struct txn_id id)
 {
     struct lock_owner *o = map_get(&l->ids, id_hash(id));
-    while (o && !txn_equal(o->id, id)) o = o->same;
+    while (o && !txn_equal(o->id, id)) o = o->hash_next;
     return o;
 }
 
 bool locks_older(const struct lock_request *a, const struct lock_request *b)
 {
     if (a->start != b->start) return a->start < b->start;
-    if (a->id.who != b->id.who) return a->id.who < b->id.who;
+    if (a->id.coordinator != b->id.coordinator) return a->id.coordinator < b->id.coordinator;
     return a->id.seq < b->id.seq;
 }
 
-static struct lock_owner *owner_begin(struct locks *l, struct txn_id id, uint64_t start,
+static struct lock_owner *owner_begin(struct lock_table *l, struct txn_id id, uint64_t start,
                                       enum lock_state state)
 {
     struct lock_owner *o = mem_zalloc(sizeof *o);
@@ -92,26 +92,26 @@ static struct lock_owner *owner_begin(struct locks *l, struct txn_id id, uint64_
                              .start = start,
                              .token = ++l->tokens,
                              .state = (uint8_t)state,
-                             .firm = state == LOCK_PREPARED};
+                             .committing = state == LOCK_PREPARED};
     o->previous = l->last;
     *(l->last ? &l->last->next : &l->first) = o;
     l->last = o;
     l->owners++;
-    o->same = map_get(&l->ids, id_hash(id));
+    o->hash_next = map_get(&l->ids, id_hash(id));
     map_put(&l->ids, id_hash(id), o);
     return o;
 }
 
-static void owner_unname(struct locks *l, struct lock_owner *o)
+static void owner_unindex(struct lock_table *l, struct lock_owner *o)
 {
     uint64_t hash = id_hash(o->id);
     struct lock_owner *head = map_remove(&l->ids, hash), **at = &head;
-    while (*at != o) at = &(*at)->same;
-    *at = o->same;
+    while (*at != o) at = &(*at)->hash_next;
+    *at = o->hash_next;
     if (head) map_put(&l->ids, hash, head);
 }
 
-static void owner_record(struct lock_owner *o, struct bytes record)
+static void owner_set_record(struct lock_owner *o, struct bytes record)
 {
     void *copy = mem_dup(record.data, record.size); /* record may be a part of the old one */
     mem_free((void *)o->record.data);
@@ -120,13 +120,13 @@ static void owner_record(struct lock_owner *o, struct bytes record)
 
 /* ---- locks ---- */
 
-static struct lock **bucket_of(const struct locks *l, uint64_t hash)
+static struct lock **bucket_of(const struct lock_table *l, uint64_t hash)
 {
     return &l->bucket[hash & l->mask];
 }
 
 /* The first of the item's key, or the one that follows `after`. */
-static struct lock *lock_next(const struct locks *l, const struct item *i, const struct lock *after)
+static struct lock *lock_next(const struct lock_table *l, const struct item *i, const struct lock *after)
 {
     if (!l->held || i->mode == LOCK_GROUP) return NULL;
     struct lock *k = after ? after->chain : *bucket_of(l, i->hash);
@@ -135,35 +135,35 @@ static struct lock *lock_next(const struct locks *l, const struct item *i, const
     return k;
 }
 
-static bool agree(uint8_t held, enum lock_mode asked)
+static bool modes_compatible(uint8_t held, enum lock_mode requested)
 {
-    return held == LOCK_SHARED && (asked == LOCK_SHARED || MUTANT(MUTANT_TXN_SHARED));
+    return held == LOCK_SHARED && (requested == LOCK_SHARED || MUTANT(MUTANT_TXN_SHARED_LOCK_IGNORED));
 }
 
 /* As lock_next, of those that keep o (NULL: a newcomer) from having the item. */
-static struct lock *conflict(const struct locks *l, const struct item *i,
+static struct lock *conflict(const struct lock_table *l, const struct item *i,
                              const struct lock_owner *o, const struct lock *after)
 {
     struct lock *k = lock_next(l, i, after);
-    while (k && (k->owner == o || agree(k->mode, i->mode))) k = lock_next(l, i, k);
+    while (k && (k->owner == o || modes_compatible(k->mode, i->mode))) k = lock_next(l, i, k);
     return k;
 }
 
-static struct lock *lock_of(const struct locks *l, const struct item *i, const struct lock_owner *o)
+static struct lock *lock_of(const struct lock_table *l, const struct item *i, const struct lock_owner *o)
 {
     struct lock *k = lock_next(l, i, NULL);
     while (k && k->owner != o) k = lock_next(l, i, k);
     return k;
 }
 
-static void lock_link(struct locks *l, struct lock *k)
+static void lock_link(struct lock_table *l, struct lock *k)
 {
     struct lock **bucket = bucket_of(l, k->hash);
     k->chain = *bucket;
     *bucket = k;
 }
 
-static void grow(struct locks *l)
+static void grow(struct lock_table *l)
 {
     struct lock **old = l->bucket;
     uint32_t count = old ? l->mask + 1 : 0;
@@ -178,12 +178,12 @@ static void grow(struct locks *l)
     mem_free(old);
 }
 
-static void hold(struct locks *l, struct lock_owner *o, const struct item *i)
+static void lock_grant(struct lock_table *l, struct lock_owner *o, const struct item *i)
 {
     o->writes |= i->mode == LOCK_EXCLUSIVE;
     if (i->mode == LOCK_GROUP) {
-        l->walkers += !o->walks;
-        o->walks = true;
+        l->scanners += !o->scans;
+        o->scans = true;
         return;
     }
     struct lock *k = lock_of(l, i, o);
@@ -201,7 +201,7 @@ static void hold(struct locks *l, struct lock_owner *o, const struct item *i)
     lock_link(l, k);
 }
 
-static void let_go(struct locks *l, struct lock_owner *o)
+static void release_all(struct lock_table *l, struct lock_owner *o)
 {
     for (struct lock *k = o->locks, *next; k; k = next) {
         next = k->next;
@@ -212,13 +212,13 @@ static void let_go(struct locks *l, struct lock_owner *o)
         l->held--;
     }
     o->locks = NULL;
-    l->walkers -= o->walks;
-    o->walks = o->writes = false;
+    l->scanners -= o->scans;
+    o->scans = o->writes = false;
 }
 
 /* ---- what owners do ---- */
 
-static bool goes_first(const struct lock_owner *o, const struct lock_request *request)
+static bool has_priority(const struct lock_owner *o, const struct lock_request *request)
 {
     return o->state != LOCK_OPEN ||
            locks_older(&(struct lock_request){.id = o->id, .start = o->start}, request);
@@ -229,19 +229,19 @@ static bool lock_blocks(const struct lock *k, const struct item *i,
                         const struct lock_request *request)
 {
     const struct lock_owner *o = k->owner;
-    if (i->mode == LOCK_SHARED && !request->holds) return o->firm;
+    if (i->mode == LOCK_SHARED && !request->acquires) return o->committing;
     bool revoked =
         k->revocable && o->state == LOCK_OPEN && o->active_at < request->aborts_readers_before;
-    return !revoked && goes_first(o, request);
+    return !revoked && has_priority(o, request);
 }
 
 struct group_use {
-    bool walks, writes;
+    bool scans, writes;
 };
 
 static void group_use_add(struct group_use *use, const struct item *i)
 {
-    use->walks |= i->mode == LOCK_GROUP;
+    use->scans |= i->mode == LOCK_GROUP;
     use->writes |= i->mode == LOCK_EXCLUSIVE;
 }
 
@@ -249,11 +249,11 @@ static void group_use_add(struct group_use *use, const struct item *i)
  * because overlapping walks would otherwise starve the writers. */
 static bool group_conflict(const struct lock_owner *o, struct group_use use, struct txn_id id)
 {
-    bool meet = (use.walks && (o->writes || o->walks)) || (use.writes && o->walks);
-    return meet && !txn_equal(o->id, id) && !MUTANT(MUTANT_WALK_BESIDE);
+    bool conflicts = (use.scans && (o->writes || o->scans)) || (use.writes && o->scans);
+    return conflicts && !txn_equal(o->id, id) && !MUTANT(MUTANT_SCAN_PHANTOM_BY_TXN);
 }
 
-bool locks_blocked(const struct locks *l, const struct lock_request *request, uint64_t *began)
+bool locks_blocked(const struct lock_table *l, const struct lock_request *request, uint64_t *began)
 {
     const struct lock_owner *self = locks_find(l, request->id);
     struct reader r = reader_of(request->items);
@@ -265,13 +265,13 @@ bool locks_blocked(const struct locks *l, const struct lock_request *request, ui
             if (lock_blocks(k, &i, request) && k->owner->began_at < *began)
                 *began = k->owner->began_at;
     }
-    for (const struct lock_owner *o = l->first; o && (use.walks || l->walkers); o = o->next)
-        if (group_conflict(o, use, request->id) && goes_first(o, request) && o->began_at < *began)
+    for (const struct lock_owner *o = l->first; o && (use.scans || l->scanners); o = o->next)
+        if (group_conflict(o, use, request->id) && has_priority(o, request) && o->began_at < *began)
             *began = o->began_at;
     return *began != UINT64_MAX;
 }
 
-uint32_t locks_make_way(struct locks *l, const struct lock_request *request)
+uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
 {
     const struct lock_owner *self = locks_find(l, request->id);
     struct reader r = reader_of(request->items);
@@ -279,44 +279,44 @@ uint32_t locks_make_way(struct locks *l, const struct lock_request *request)
     uint32_t readers = 0;
     for (struct item i; item_next(&r, &i);) {
         group_use_add(&use, &i);
-        if (i.mode == LOCK_SHARED && !request->holds) continue;
+        if (i.mode == LOCK_SHARED && !request->acquires) continue;
         for (struct lock *k; (k = conflict(l, &i, self, NULL));) {
-            bool reader = goes_first(k->owner, request);
+            bool reader = has_priority(k->owner, request);
             ASSERT(k->owner->state == LOCK_OPEN);
             readers += reader;
-            reader &&MUTANT(MUTANT_LOCK_READER_UNTOLD) ? let_go(l, k->owner)
+            reader &&MUTANT(MUTANT_LOCK_READER_NOT_ABORTED) ? release_all(l, k->owner)
                                                        : locks_drop(l, k->owner);
         }
     }
-    for (struct lock_owner *o = l->first, *next; o && (use.walks || l->walkers); o = next) {
+    for (struct lock_owner *o = l->first, *next; o && (use.scans || l->scanners); o = next) {
         next = o->next;
         if (group_conflict(o, use, request->id)) locks_drop(l, o);
     }
     return readers;
 }
 
-enum locks_result locks_take(struct locks *l, struct txn_id id, uint64_t start, struct bytes items,
+enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start, struct bytes items,
                              uint64_t now)
 {
     struct lock_owner *o = locks_find(l, id);
-    struct lock_request request = {id, o ? o->start : start, items, .holds = true};
+    struct lock_request request = {id, o ? o->start : start, items, .acquires = true};
     struct reader r = reader_of(items);
     uint64_t began;
 
     ASSERT(!o || o->state == LOCK_OPEN);
     if (locks_blocked(l, &request, &began)) return LOCKS_WAIT;
-    (void)locks_make_way(l, &request);
+    (void)locks_wound(l, &request);
     if (!o) {
         o = owner_begin(l, id, start, LOCK_OPEN);
         o->began_at = now;
         if (start > l->newest) l->newest = start;
     }
     o->at = now;
-    for (struct item i; item_next(&r, &i);) hold(l, o, &i);
+    for (struct item i; item_next(&r, &i);) lock_grant(l, o, &i);
     return LOCKS_TAKEN;
 }
 
-bool locks_has(const struct locks *l, struct txn_id id, struct bytes key, enum lock_mode mode)
+bool locks_has(const struct lock_table *l, struct txn_id id, struct bytes key, enum lock_mode mode)
 {
     const struct lock_owner *o = locks_find(l, id);
     if (!o) return false;
@@ -325,7 +325,7 @@ bool locks_has(const struct locks *l, struct txn_id id, struct bytes key, enum l
     return k && k->mode >= mode;
 }
 
-void locks_note_command(struct locks *l, struct lock_owner *o, struct bytes items, bool only_reads,
+void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items, bool only_reads,
                         uint64_t now)
 {
     struct reader r = reader_of(items);
@@ -336,7 +336,7 @@ void locks_note_command(struct locks *l, struct lock_owner *o, struct bytes item
     }
 }
 
-struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t start,
+struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_t start,
                                  enum lock_state state, struct bytes items, struct bytes record,
                                  uint64_t now)
 {
@@ -346,47 +346,47 @@ struct lock_owner *locks_restore(struct locks *l, struct txn_id id, uint64_t sta
     struct reader r = reader_of(items);
     for (struct item i; item_next(&r, &i);) {
         ASSERT(!conflict(l, &i, o, NULL));
-        hold(l, o, &i);
+        lock_grant(l, o, &i);
     }
-    owner_record(o, record);
+    owner_set_record(o, record);
     o->at = o->began_at = now;
     return o;
 }
 
-void locks_copy(struct locks *to, const struct locks *from)
+void locks_copy(struct lock_table *to, const struct lock_table *from)
 {
     for (const struct lock_owner *o = from->first; o; o = o->next) {
-        if (!o->locks && !o->walks) continue;
+        if (!o->locks && !o->scans) continue;
         struct lock_owner *copy = owner_begin(to, o->id, o->start, LOCK_OPEN);
         copy->since_ms = o->since_ms;
-        if (o->walks) hold(to, copy, &(struct item){LOCK_GROUP});
+        if (o->scans) lock_grant(to, copy, &(struct item){LOCK_GROUP});
         for (const struct lock *k = o->locks; k; k = k->next)
-            hold(to, copy, &(struct item){k->mode, bytes_of(k->key, k->size), k->hash});
+            lock_grant(to, copy, &(struct item){k->mode, bytes_of(k->key, k->size), k->hash});
     }
 }
 
-void locks_firm(struct lock_owner *o, uint64_t now)
+void locks_mark_committing(struct lock_owner *o, uint64_t now)
 {
-    if (!o->firm) o->firm_at = now;
-    o->firm = true;
+    if (!o->committing) o->committing_at = now;
+    o->committing = true;
     o->at = o->active_at = now;
 }
 
-void locks_advance(struct locks *l, struct lock_owner *o, enum lock_state state,
+void locks_advance(struct lock_table *l, struct lock_owner *o, enum lock_state state,
                    struct bytes record, uint64_t now)
 {
     ASSERT(state <= LOCK_DECIDED && (int)state == o->state + 1);
-    owner_record(o, record);
+    owner_set_record(o, record);
     o->state = (uint8_t)state;
-    locks_firm(o, now);
-    o->firm = state == LOCK_PREPARED;
-    if (state == LOCK_DECIDED || MUTANT(MUTANT_TXN_BARE)) let_go(l, o);
+    locks_mark_committing(o, now);
+    o->committing = state == LOCK_PREPARED;
+    if (state == LOCK_DECIDED || MUTANT(MUTANT_TXN_PREPARE_DROPS_LOCKS)) release_all(l, o);
 }
 
-void locks_drop(struct locks *l, struct lock_owner *o)
+void locks_drop(struct lock_table *l, struct lock_owner *o)
 {
-    let_go(l, o);
-    owner_unname(l, o);
+    release_all(l, o);
+    owner_unindex(l, o);
     *(o->previous ? &o->previous->next : &l->first) = o->next;
     *(o->next ? &o->next->previous : &l->last) = o->previous;
     l->owners--;
@@ -394,40 +394,40 @@ void locks_drop(struct locks *l, struct lock_owner *o)
     mem_free(o);
 }
 
-bool locks_bar(const struct locks *l, struct bytes key, enum lock_mode mode)
+bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode)
 {
-    if (l->walkers && mode == LOCK_EXCLUSIVE && !MUTANT(MUTANT_WALK_PHANTOM)) return true;
+    if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(MUTANT_SCAN_PHANTOM_BY_COMMAND)) return true;
     if (!l->held) return false; /* as nearly always: no hash is needed */
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);
     if (mode == LOCK_SHARED)
-        while (k && !k->owner->firm) k = conflict(l, &i, NULL, k);
+        while (k && !k->owner->committing) k = conflict(l, &i, NULL, k);
     return k;
 }
 
-bool locks_read_by(const struct locks *l, struct bytes key, int64_t ms)
+bool locks_read_by(const struct lock_table *l, struct bytes key, int64_t ms)
 {
     struct item i = item_of(LOCK_EXCLUSIVE, key);
     for (const struct lock *k = NULL; (k = lock_next(l, &i, k));)
         if (k->owner->since_ms <= ms) return true;
-    for (const struct lock_owner *o = l->first; o && l->walkers; o = o->next)
-        if (o->walks && o->since_ms <= ms) return true;
+    for (const struct lock_owner *o = l->first; o && l->scanners; o = o->next)
+        if (o->scans && o->since_ms <= ms) return true;
     return false;
 }
 
 /* Compares hashes only: after a collision the waiter sleeps until the other key is released. */
-bool locks_still_block(const struct locks *l, const struct lock_wait *w)
+bool locks_still_block(const struct lock_table *l, const struct lock_wait *w)
 {
     if (w->waiter == LOCK_WAITER_NONE || !l->held || MUTANT(MUTANT_WAKE_ALL)) return false;
     const struct lock *k = *bucket_of(l, w->key_hash);
     while (k && k->hash != w->key_hash) k = k->chain;
     if (!k || k->mode == LOCK_SHARED || k->revocable) return false;
-    if (w->waiter == LOCK_WAITER_READ) return k->owner->firm;
+    if (w->waiter == LOCK_WAITER_READ) return k->owner->committing;
     if (w->waiter == LOCK_WAITER_WRITE) return true;
     return k->owner->state != LOCK_OPEN || k->owner->start < w->start;
 }
 
-void locks_note_wait(const struct locks *l, struct bytes key, enum lock_waiter waiter,
+void locks_note_wait(const struct lock_table *l, struct bytes key, enum lock_waiter waiter,
                      uint64_t start, struct lock_wait *w)
 {
     if (w->waiter != LOCK_WAITER_NONE) return;
@@ -435,23 +435,23 @@ void locks_note_wait(const struct locks *l, struct bytes key, enum lock_waiter w
     if (locks_still_block(l, &candidate)) *w = candidate;
 }
 
-bool locks_firm_by(const struct locks *l, uint64_t at)
+bool locks_any_committing_by(const struct lock_table *l, uint64_t at)
 {
     const struct lock_owner *o = l->first;
-    while (o && (!o->firm || o->firm_at > at)) o = o->next;
+    while (o && (!o->committing || o->committing_at > at)) o = o->next;
     return o;
 }
 
 /* Tokens go on: what was addressed to an owner of the last leadership meets none of the next. */
-void locks_clear(struct locks *l)
+void locks_clear(struct lock_table *l)
 {
     while (l->first) locks_drop(l, l->first);
     map_deinit(&l->ids);
     mem_free(l->bucket);
-    *l = (struct locks){.tokens = l->tokens};
+    *l = (struct lock_table){.tokens = l->tokens};
 }
 
-static uint32_t owner_check(const struct locks *l, const struct lock_owner *o)
+static uint32_t owner_check(const struct lock_table *l, const struct lock_owner *o)
 {
     uint32_t held = 0;
     ASSERT(locks_find(l, o->id) == o);
@@ -467,19 +467,19 @@ static uint32_t owner_check(const struct locks *l, const struct lock_owner *o)
     return held;
 }
 
-void locks_check(const struct locks *l)
+void locks_check(const struct lock_table *l)
 {
     const struct lock_owner *last = NULL;
-    uint32_t owners = 0, held = 0, chained = 0, walkers = 0;
+    uint32_t owners = 0, held = 0, chained = 0, scanners = 0;
     for (const struct lock_owner *o = l->first; o; last = o, o = o->next, owners++) {
         ASSERT(o->previous == last);
         held += owner_check(l, o);
-        walkers += o->walks;
-        ASSERT(!o->writes || l->walkers == o->walks);
+        scanners += o->scans;
+        ASSERT(!o->writes || l->scanners == o->scans);
     }
     for (uint32_t b = 0; l->bucket && b <= l->mask; b++)
         for (const struct lock *k = l->bucket[b]; k; k = k->chain) chained++;
-    ASSERT(l->walkers == walkers);
+    ASSERT(l->scanners == scanners);
     ASSERT(l->last == last && l->owners == owners && l->ids.count <= owners);
     ASSERT((l->mask & (l->mask + 1)) == 0);
     ASSERT(l->held == held && chained == held && held <= (l->bucket ? l->mask + 1 : 0));

@@ -27,17 +27,17 @@
 static void put_id(struct buf *out, struct paxos_id id)
 {
     buf_u64(out, id.position);
-    buf_u64(out, id.born);
+    buf_u64(out, id.origin);
 }
 
 static struct paxos_id read_id(struct reader *r)
 {
     struct paxos_id id = {.position = reader_u64(r)};
-    id.born = reader_u64(r);
+    id.origin = reader_u64(r);
     return id;
 }
 
-void birth_encode(const struct shard_record *r, struct buf *out)
+void shard_record_encode(const struct shard_record *r, struct buf *out)
 {
     ASSERT(r->replica > 0 && r->state >= SHARD_LIVE && r->state <= SHARD_DEAD);
     buf_u8(out, RECORD_VERSION);
@@ -53,23 +53,23 @@ void birth_encode(const struct shard_record *r, struct buf *out)
     buf_u64(out, r->sealed);
     buf_u64(out, r->objid_base);
     buf_u64(out, r->installed);
-    buf_u64(out, r->trail.origin);
-    buf_u64(out, r->trail.sum);
+    buf_u64(out, r->checksum.origin);
+    buf_u64(out, r->checksum.sum);
     buf_u64(out, (uint64_t)r->recovered_ms);
     put_id(out, r->config_id);
     buf_blob(out, r->config);
 }
 
-void birth_encode_count(struct buf *out, struct birth_count c)
+void shard_record_encode_count(struct buf *out, struct shard_slot_count c)
 {
     buf_u16(out, c.db ? c.slot | COUNT_HAS_DB : c.slot);
     if (c.db) buf_u8(out, c.db);
     buf_varint(out, c.keys);
 }
 
-int birth_next_count(const struct shard_record *r, struct reader *counts, struct birth_count *c)
+int shard_record_next_count(const struct shard_record *r, struct reader *counts, struct shard_slot_count *c)
 {
-    if (reader_left(counts) == 0) return counts->bad ? -1 : 0;
+    if (reader_remaining(counts) == 0) return counts->bad ? -1 : 0;
     uint16_t slot = reader_u16(counts);
     c->slot = slot % COUNT_HAS_DB;
     c->db = slot & COUNT_HAS_DB ? reader_u8(counts) : 0;
@@ -79,11 +79,11 @@ int birth_next_count(const struct shard_record *r, struct reader *counts, struct
     return good ? 1 : -1;
 }
 
-static bool counts_sound(const struct shard_record *r, struct reader counts)
+static bool counts_valid(const struct shard_record *r, struct reader counts)
 {
-    struct birth_count c;
+    struct shard_slot_count c;
     int more, last = -1;
-    while ((more = birth_next_count(r, &counts, &c)) == 1) {
+    while ((more = shard_record_next_count(r, &counts, &c)) == 1) {
         int place = c.db * SLOT_COUNT + c.slot;
         if (place <= last) return false;
         last = place;
@@ -91,7 +91,7 @@ static bool counts_sound(const struct shard_record *r, struct reader counts)
     return more == 0;
 }
 
-bool birth_decode(uint32_t group, struct bytes value, struct shard_record *r, struct reader *counts)
+bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record *r, struct reader *counts)
 {
     struct reader in = reader_of(value);
     *r = (struct shard_record){.group = group};
@@ -109,8 +109,8 @@ bool birth_decode(uint32_t group, struct bytes value, struct shard_record *r, st
         r->sealed = reader_u64(&in);
         r->objid_base = reader_u64(&in);
         r->installed = reader_u64(&in);
-        if (version > 2) r->trail.origin = reader_u64(&in);
-        if (version > 2) r->trail.sum = reader_u64(&in);
+        if (version > 2) r->checksum.origin = reader_u64(&in);
+        if (version > 2) r->checksum.sum = reader_u64(&in);
         if (version > 2) r->recovered_ms = (int64_t)reader_u64(&in);
         r->config_id = read_id(&in);
         r->config = reader_blob(&in);
@@ -118,13 +118,13 @@ bool birth_decode(uint32_t group, struct bytes value, struct shard_record *r, st
     }
     *counts = in;
     if (in.bad) return false;
-    return r->state == SHARD_DEAD ? reader_left(&in) == 0 : counts_sound(r, in);
+    return r->state == SHARD_DEAD ? reader_remaining(&in) == 0 : counts_valid(r, in);
 }
 
 /* ---- all records of an engine ---- */
 
 /* Visits all of them. A damaged one ends it, with *group saying whose and *value what is there. */
-static enum engine_result births_visit(struct engine *e,
+static enum engine_result records_visit(struct engine *e,
                                        void (*each)(void *ctx, const struct shard_record *r),
                                        void *ctx, uint32_t *damaged, uint8_t *version)
 {
@@ -141,7 +141,7 @@ static enum engine_result births_visit(struct engine *e,
         struct shard_record r;
         struct reader counts;
         uint32_t group = keys_applied_group(key);
-        if (birth_decode(group, value, &r, &counts)) {
+        if (shard_record_decode(group, value, &r, &counts)) {
             each(ctx, &r);
             continue;
         }
@@ -159,7 +159,7 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
 {
     uint32_t group;
     uint8_t version = 0;
-    if (births_visit(e, each, ctx, &group, &version) == ENGINE_FOUND) return true;
+    if (records_visit(e, each, ctx, &group, &version) == ENGINE_FOUND) return true;
     if (group == UINT32_MAX)
         snprintf(error, error_size,
                  "the engine cannot read the replicas' records; move this data directory away and "
@@ -218,12 +218,12 @@ static int slot_compare(const void *a, const void *b)
     return ((const struct shard_record *)a)->slot_lo - ((const struct shard_record *)b)->slot_lo;
 }
 
-int births_check(struct engine *e, const struct shard_record *records, uint32_t count)
+int shard_records_check(struct engine *e, const struct shard_record *records, uint32_t count)
 {
     struct check c = {.record = records, .record_count = count};
     uint32_t damaged;
     uint8_t version;
-    if (births_visit(e, check_each, &c, &damaged, &version) != ENGINE_FOUND) c.error = -EIO;
+    if (records_visit(e, check_each, &c, &damaged, &version) != ENGINE_FOUND) c.error = -EIO;
     for (uint32_t i = 0; i < count; i++) check_range(&c, &records[i]);
     if (c.count) qsort(c.range, c.count, sizeof *c.range, slot_compare);
     for (size_t i = 1; i < c.count && !c.error; i++)
@@ -246,7 +246,7 @@ struct shard_write {
     void *ctx;
     struct write_item *item; /* by rising key */
     uint32_t count, at;
-    bool mends;
+    bool repairs;
     int error;
 };
 
@@ -290,10 +290,10 @@ static void write_run(void *ctx)
             wipe[source.wipe_count++] =
                 (struct engine_range){buf_bytes(&item->lo), buf_bytes(&item->hi)};
     }
-    w->error = births_check(w->engine, records, w->count);
+    w->error = shard_records_check(w->engine, records, w->count);
     if (!w->error)
         w->error =
-            w->mends ? w->engine->ops->mend(w->engine, &source) : engine_ingest(w->engine, &source);
+            w->repairs ? w->engine->ops->repair(w->engine, &source) : engine_ingest(w->engine, &source);
     mem_free(records);
     mem_free(wipe);
 }
@@ -314,7 +314,7 @@ static int item_compare(const void *a, const void *b)
                          buf_bytes(&((const struct write_item *)b)->key));
 }
 
-static struct shard_write *write_new(struct engine *e, const struct shard_birth *births,
+static struct shard_write *write_new(struct engine *e, const struct shard_record_update *updates,
                                      uint32_t count)
 {
     struct shard_write *w = mem_zalloc(sizeof *w);
@@ -323,11 +323,11 @@ static struct shard_write *write_new(struct engine *e, const struct shard_birth 
     w->item = mem_zalloc((count + 1) * sizeof *w->item);
     for (uint32_t i = 0; i < count; i++) {
         struct write_item *item = &w->item[i];
-        item->record = births[i].record;
+        item->record = updates[i].record;
         item->record.config = (struct bytes){0};
-        keys_applied(&item->key, births[i].record.group);
-        birth_encode(&births[i].record, &item->value);
-        if (!births[i].wipe_data) continue;
+        keys_applied(&item->key, updates[i].record.group);
+        shard_record_encode(&updates[i].record, &item->value);
+        if (!updates[i].wipe_data) continue;
         ASSERT(item->record.slot_lo < item->record.slot_hi);
         keys_slot(&item->lo, item->record.slot_lo);
         keys_slot(&item->hi, item->record.slot_hi);
@@ -338,9 +338,9 @@ static struct shard_write *write_new(struct engine *e, const struct shard_birth 
     return w;
 }
 
-int shard_write_records_now(struct engine *e, const struct shard_birth *births, uint32_t count)
+int shard_write_records_now(struct engine *e, const struct shard_record_update *updates, uint32_t count)
 {
-    struct shard_write *w = write_new(e, births, count);
+    struct shard_write *w = write_new(e, updates, count);
     write_run(w);
     int error = w->error;
     shard_write_abandon(w);
@@ -348,10 +348,10 @@ int shard_write_records_now(struct engine *e, const struct shard_birth *births, 
 }
 
 struct shard_write *shard_write_records(struct io *io, struct engine *e,
-                                        const struct shard_birth *births, uint32_t count,
+                                        const struct shard_record_update *updates, uint32_t count,
                                         void (*done)(void *ctx, int error), void *ctx)
 {
-    struct shard_write *w = write_new(e, births, count);
+    struct shard_write *w = write_new(e, updates, count);
     w->done = done;
     w->ctx = ctx;
     w->work = (struct io_work){.run = write_run, .done = write_done, .ctx = w};
@@ -368,7 +368,7 @@ static int record_lost(struct engine *e, const struct shard_loss *loss, struct b
     keys_applied(&key, loss->group);
     enum engine_result result = engine_get(e, buf_bytes(&key), true, value);
     buf_deinit(&key);
-    if (result != ENGINE_FOUND || !birth_decode(loss->group, buf_bytes(value), r, &counts))
+    if (result != ENGINE_FOUND || !shard_record_decode(loss->group, buf_bytes(value), r, &counts))
         return -EIO;
     if (r->state == SHARD_DEAD) return -ESTALE;
     r->state = SHARD_INSTALLING;
@@ -377,25 +377,25 @@ static int record_lost(struct engine *e, const struct shard_loss *loss, struct b
     return 0;
 }
 
-int shard_mend(struct engine *e, const struct shard_loss *loss, uint32_t count)
+int shard_repair(struct engine *e, const struct shard_loss *loss, uint32_t count)
 {
-    struct shard_birth *births = mem_zalloc((count + 1) * sizeof *births);
+    struct shard_record_update *updates = mem_zalloc((count + 1) * sizeof *updates);
     struct buf *value = mem_zalloc((count + 1) * sizeof *value);
     int error = 0;
     for (uint32_t i = 0; i < count && !error; i++) {
-        births[i].wipe_data = true;
-        error = record_lost(e, &loss[i], &value[i], &births[i].record);
+        updates[i].wipe_data = true;
+        error = record_lost(e, &loss[i], &value[i], &updates[i].record);
     }
     if (!error) {
-        struct shard_write *w = write_new(e, births, count);
-        w->mends = true;
+        struct shard_write *w = write_new(e, updates, count);
+        w->repairs = true;
         write_run(w);
         error = w->error;
         shard_write_abandon(w);
     }
     for (uint32_t i = 0; i < count; i++) buf_deinit(&value[i]);
     mem_free(value);
-    mem_free(births);
+    mem_free(updates);
     return error;
 }
 
@@ -427,12 +427,12 @@ int shard_recover(struct engine *e, uint32_t group, struct paxos_id config_id, s
     int error = -ENOENT;
     keys_applied(&one.key, group);
     if (engine_get(e, buf_bytes(&one.key), true, &old) == ENGINE_FOUND &&
-        birth_decode(group, buf_bytes(&old), &r, &counts) && r.state == SHARD_LIVE) {
+        shard_record_decode(group, buf_bytes(&old), &r, &counts) && r.state == SHARD_LIVE) {
         r.config_id = config_id;
         r.config = config;
         r.recovered_ms = now_ms;
-        birth_encode(&r, &one.value);
-        buf_append(&one.value, counts.at, reader_left(&counts));
+        shard_record_encode(&r, &one.value);
+        buf_append(&one.value, counts.at, reader_remaining(&counts));
         error = engine_ingest(e, &source);
     }
     buf_deinit(&old), buf_deinit(&one.key), buf_deinit(&one.value);

@@ -22,8 +22,8 @@ enum shard_state {
 /* What was applied, as one number: a sum over the valid entries with data, of their positions and
  * values. Replicas of one group that have applied as much have the same, if they count from the
  * same origin. */
-#define SHARD_ORIGIN 1 /* the founding */
-struct shard_trail {
+#define STATE_CHECKSUM_BOOTSTRAP 1 /* the founding */
+struct state_checksum {
     uint64_t origin; /* 0: a replica of before there was this */
     uint64_t sum;
 };
@@ -40,7 +40,7 @@ struct shard_record {
     uint64_t installed;  /* position of the last snapshot that was installed; 0: none. What the log
                             has up to there was perhaps never chosen */
     uint64_t objid_base; /* object ids begin with this + the position of their entry */
-    struct shard_trail trail;
+    struct state_checksum checksum;
     int64_t recovered_ms;      /* when it went on without its majority (shard_recover); 0: never */
     struct paxos_id config_id; /* the entry that brought the configuration; {0, 0}: the founding */
     struct bytes config;       /* encoded by the node; opaque here. Borrowed */
@@ -52,7 +52,7 @@ struct shard_record {
 bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_record *r), void *ctx,
                 char *error, size_t error_size);
 
-struct shard_birth {
+struct shard_record_update {
     struct shard_record record;
     bool wipe_data; /* everything in the record's slots goes */
 };
@@ -63,10 +63,10 @@ struct shard_birth {
  * open on these groups. The result is needed only by shard_write_abandon. */
 struct shard_write;
 struct shard_write *shard_write_records(struct io *io, struct engine *e,
-                                        const struct shard_birth *births, uint32_t count,
+                                        const struct shard_record_update *updates, uint32_t count,
                                         void (*done)(void *ctx, int error), void *ctx);
 /* The same, blocking: at start. */
-int shard_write_records_now(struct engine *e, const struct shard_birth *births, uint32_t count);
+int shard_write_records_now(struct engine *e, const struct shard_record_update *updates, uint32_t count);
 /* What the engine has of these groups' replicas is lost, at least in part: their slots are wiped,
  * their records say INSTALLING, and the engine lets go of what it cannot read (its `mend`, whose
  * result it is). Blocking; no shard may be open on them. */
@@ -74,7 +74,7 @@ struct shard_loss {
     uint32_t group;
     uint64_t watermark; /* the acceptor's chosen */
 };
-int shard_mend(struct engine *e, const struct shard_loss *loss, uint32_t count);
+int shard_repair(struct engine *e, const struct shard_loss *loss, uint32_t count);
 /* An operator's word: from here on the group's configuration is this one, whatever a majority
  * knows. Everything else of the replica stays. Blocking; the node does not run. 0 or a negative
  * errno. */
@@ -85,23 +85,23 @@ void shard_write_abandon(struct shard_write *w);
 
 /* ---- for the other files of the shard ---- */
 
-struct birth_count {
+struct shard_slot_count {
     uint16_t slot;
     uint8_t db;
     uint64_t keys;
 };
 
 /* Appends the record's value, but for the counts per slot. */
-void birth_encode(const struct shard_record *r, struct buf *out);
-void birth_encode_count(struct buf *out, struct birth_count c);
+void shard_record_encode(const struct shard_record *r, struct buf *out);
+void shard_record_encode_count(struct buf *out, struct shard_slot_count c);
 /* Reads a record's value; *counts: the pairs for birth_next_count, which are sound. False: damaged.
  * The configuration is borrowed from `value`. */
-bool birth_decode(uint32_t group, struct bytes value, struct shard_record *r,
+bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record *r,
                   struct reader *counts);
 /* 1: the next slot with keys; 0: the end; -1: damaged. */
-int birth_next_count(const struct shard_record *r, struct reader *counts, struct birth_count *c);
+int shard_record_next_count(const struct shard_record *r, struct reader *counts, struct shard_slot_count *c);
 /* Whether these records may be written: 0, -EEXIST, -ESTALE, or what reading failed with.
  * Blocking. */
-int births_check(struct engine *e, const struct shard_record *records, uint32_t count);
+int shard_records_check(struct engine *e, const struct shard_record *records, uint32_t count);
 
 #endif

@@ -8,7 +8,7 @@
  * do not know of it: whoever needs one asks for all of it. What is asked for is locked, so a row is
  * the same however often it comes. */
 struct point {
-    struct point *same; /* the next one with this hash */
+    struct point *hash_next; /* the next one with this hash */
     size_t key_size, value_size;
     bool found; /* else it is known to be absent */
     uint8_t data[];
@@ -19,15 +19,15 @@ struct row {
     size_t key_size, value_size;
 };
 
-struct known { /* no row in [lo, hi) but those we have; lo < hi */
+struct known_range { /* no row in [lo, hi) but those we have; lo < hi */
     struct buf lo, hi;
 };
 
-struct rows {
+struct remote_rows {
     struct map points; /* by hash64(key, 0) */
     struct row *row;   /* by key, each inside a known range */
     size_t row_count, row_capacity;
-    struct known *known; /* rising; between any two there is a gap */
+    struct known_range *known; /* rising; between any two there is a gap */
     size_t known_count, known_capacity;
     size_t bytes;
 };
@@ -62,21 +62,21 @@ static bool is_point(struct bytes lo, struct bytes hi)
            bytes_equal(lo, bytes_of(hi.data, lo.size));
 }
 
-static const struct point *point_find(const struct rows *r, struct bytes key)
+static const struct point *point_find(const struct remote_rows *r, struct bytes key)
 {
     const struct point *p = map_get(&r->points, hash64(key, 0));
-    while (p && !bytes_equal(point_key(p), key)) p = p->same;
+    while (p && !bytes_equal(point_key(p), key)) p = p->hash_next;
     return p;
 }
 
-static void point_drop(struct rows *r, struct point *p)
+static void point_drop(struct remote_rows *r, struct point *p)
 {
     r->bytes -= sizeof *p + p->key_size + p->value_size;
     mem_free(p);
 }
 
 /* In place of what was known of it. value: NULL: it is absent. */
-static void point_add(struct rows *r, struct bytes key, const struct bytes *value)
+static void point_add(struct remote_rows *r, struct bytes key, const struct bytes *value)
 {
     size_t size = value ? value->size : 0;
     uint64_t hash = hash64(key, 0);
@@ -85,24 +85,24 @@ static void point_add(struct rows *r, struct bytes key, const struct bytes *valu
     memcpy(p->data, key.data, key.size);
     if (size) memcpy(p->data + key.size, value->data, size);
     r->bytes += sizeof *p + key.size + size;
-    for (struct point **at = &p->same; *at; at = &(*at)->same) {
+    for (struct point **at = &p->hash_next; *at; at = &(*at)->hash_next) {
         struct point *old = *at;
         if (!bytes_equal(point_key(old), key)) continue;
-        *at = old->same;
+        *at = old->hash_next;
         point_drop(r, old);
         break;
     }
     map_put(&r->points, hash, p);
 }
 
-static void points_clear(struct rows *r)
+static void points_clear(struct remote_rows *r)
 {
     size_t at = 0;
     uint64_t hash;
     void *value;
     while (map_next(&r->points, &at, &hash, &value))
         for (struct point *p = value, *next; p; p = next) {
-            next = p->same;
+            next = p->hash_next;
             point_drop(r, p);
         }
     map_deinit(&r->points);
@@ -121,7 +121,7 @@ static struct bytes row_value(const struct row *w)
 }
 
 /* The first whose key is not below `key`; row_count if there is none. */
-static size_t row_find(const struct rows *r, struct bytes key)
+static size_t row_find(const struct remote_rows *r, struct bytes key)
 {
     size_t a = 0, b = r->row_count;
     while (a < b) {
@@ -134,7 +134,7 @@ static size_t row_find(const struct rows *r, struct bytes key)
     return a;
 }
 
-static void row_set(struct rows *r, size_t at, struct bytes key, struct bytes value)
+static void row_set(struct remote_rows *r, size_t at, struct bytes key, struct bytes value)
 {
     struct row w = {mem_alloc(key.size + value.size + 1), key.size, value.size};
     memcpy(w.data, key.data, key.size);
@@ -143,14 +143,14 @@ static void row_set(struct rows *r, size_t at, struct bytes key, struct bytes va
     r->bytes += sizeof w + key.size + value.size;
 }
 
-static void row_drop(struct rows *r, struct row *w)
+static void row_drop(struct remote_rows *r, struct row *w)
 {
     r->bytes -= sizeof *w + w->key_size + w->value_size;
     mem_free(w->data);
 }
 
 /* Takes the rows in [lo, hi) out and makes room for `count` others: the first of these. */
-static size_t rows_replace(struct rows *r, struct bytes lo, struct bytes hi, size_t count)
+static size_t rows_replace(struct remote_rows *r, struct bytes lo, struct bytes hi, size_t count)
 {
     size_t at = row_find(r, lo), end = row_find(r, hi);
     for (size_t i = at; i < end; i++) row_drop(r, &r->row[i]);
@@ -161,7 +161,7 @@ static size_t rows_replace(struct rows *r, struct bytes lo, struct bytes hi, siz
 /* ---- what is known ---- */
 
 /* The first range that ends at `key` or behind it; known_count if there is none. */
-static size_t known_find(const struct rows *r, struct bytes key)
+static size_t known_find(const struct remote_rows *r, struct bytes key)
 {
     size_t a = 0, b = r->known_count;
     while (a < b) {
@@ -175,33 +175,33 @@ static size_t known_find(const struct rows *r, struct bytes key)
 }
 
 /* The first range that ends behind `key`. */
-static size_t known_behind(const struct rows *r, struct bytes key)
+static size_t known_after(const struct remote_rows *r, struct bytes key)
 {
     size_t i = known_find(r, key);
     return i < r->known_count && bytes_equal(buf_bytes(&r->known[i].hi), key) ? i + 1 : i;
 }
 
-static bool known_begins_below(const struct rows *r, size_t i, struct bytes key)
+static bool known_begins_below(const struct remote_rows *r, size_t i, struct bytes key)
 {
     return i < r->known_count && bytes_compare(buf_bytes(&r->known[i].lo), key) < 0;
 }
 
 /* The range that `key` itself lies in, or NULL. */
-static const struct known *known_from(const struct rows *r, struct bytes key)
+static const struct known_range *known_from(const struct remote_rows *r, struct bytes key)
 {
-    size_t i = known_behind(r, key);
+    size_t i = known_after(r, key);
     if (i == r->known_count || bytes_compare(buf_bytes(&r->known[i].lo), key) > 0) return NULL;
     return &r->known[i];
 }
 
 /* The range that what is just below `key` lies in, or NULL. */
-static const struct known *known_below(const struct rows *r, struct bytes key)
+static const struct known_range *known_below(const struct remote_rows *r, struct bytes key)
 {
     size_t i = known_find(r, key);
     return known_begins_below(r, i, key) ? &r->known[i] : NULL;
 }
 
-static void known_drop(struct rows *r, struct known *k)
+static void known_drop(struct remote_rows *r, struct known_range *k)
 {
     r->bytes -= sizeof *k + k->lo.size + k->hi.size;
     buf_deinit(&k->lo);
@@ -209,7 +209,7 @@ static void known_drop(struct rows *r, struct known *k)
 }
 
 /* Puts [lo, hi) in place of all that it overlaps or touches, widened by them. */
-static void known_add(struct rows *r, struct bytes lo, struct bytes hi)
+static void known_add(struct remote_rows *r, struct bytes lo, struct bytes hi)
 {
     size_t at = known_find(r, lo), end = at;
     while (end < r->known_count && bytes_compare(buf_bytes(&r->known[end].lo), hi) <= 0) end++;
@@ -218,7 +218,7 @@ static void known_add(struct rows *r, struct bytes lo, struct bytes hi)
         if (bytes_compare(first, lo) < 0) lo = first;
         if (bytes_compare(last, hi) > 0) hi = last;
     }
-    struct known k = {buf_copy(lo), buf_copy(hi)};
+    struct known_range k = {buf_copy(lo), buf_copy(hi)};
     r->bytes += sizeof k + lo.size + hi.size;
     for (size_t i = at; i < end; i++) known_drop(r, &r->known[i]);
     r->known = splice(r->known, &r->known_count, &r->known_capacity, sizeof k, at, end - at, 1);
@@ -227,12 +227,12 @@ static void known_add(struct rows *r, struct bytes lo, struct bytes hi)
 
 /* ---- the whole ---- */
 
-struct rows *rows_new(void)
+struct remote_rows *remote_rows_new(void)
 {
-    return mem_zalloc(sizeof(struct rows));
+    return mem_zalloc(sizeof(struct remote_rows));
 }
 
-void rows_clear(struct rows *r)
+void remote_rows_clear(struct remote_rows *r)
 {
     points_clear(r);
     for (size_t i = 0; i < r->row_count; i++) row_drop(r, &r->row[i]);
@@ -241,16 +241,16 @@ void rows_clear(struct rows *r)
     ASSERT(r->bytes == 0);
 }
 
-void rows_free(struct rows *r)
+void remote_rows_free(struct remote_rows *r)
 {
     if (!r) return;
-    rows_clear(r);
+    remote_rows_clear(r);
     mem_free(r->row);
     mem_free(r->known);
     mem_free(r);
 }
 
-size_t rows_bytes(const struct rows *r)
+size_t remote_rows_bytes(const struct remote_rows *r)
 {
     return r->bytes;
 }
@@ -258,26 +258,26 @@ size_t rows_bytes(const struct rows *r)
 /* ---- taking an answer ---- */
 
 /* Reads over `count` rows: whether they are there, their keys rising and in [lo, hi). */
-static bool rows_sound(struct reader *in, struct bytes lo, struct bytes hi, uint32_t count)
+static bool rows_valid(struct reader *in, struct bytes lo, struct bytes hi, uint32_t count)
 {
     struct bytes last = {0};
-    bool sound = !in->bad && bytes_compare(lo, hi) < 0;
-    for (uint32_t i = 0; sound && i < count; i++) {
+    bool valid = !in->bad && bytes_compare(lo, hi) < 0;
+    for (uint32_t i = 0; valid && i < count; i++) {
         struct bytes key = reader_blob(in);
         (void)reader_blob(in);
         bool above = i ? bytes_compare(key, last) > 0 : bytes_compare(key, lo) >= 0;
-        sound = !in->bad && above && bytes_compare(key, hi) < 0;
+        valid = !in->bad && above && bytes_compare(key, hi) < 0;
         last = key;
     }
-    return sound;
+    return valid;
 }
 
-bool rows_add(struct rows *r, struct reader *in, bool keys)
+bool remote_rows_add(struct remote_rows *r, struct reader *in, bool keys)
 {
     struct bytes lo = reader_blob(in), hi = reader_blob(in);
     uint32_t count = reader_u32(in);
     struct reader again = *in;
-    if (!rows_sound(in, lo, hi, count)) return false; /* so `count` is bounded by what is there */
+    if (!rows_valid(in, lo, hi, count)) return false; /* so `count` is bounded by what is there */
 
     if (keys && is_point(lo, hi)) {
         struct bytes value = {0};
@@ -296,16 +296,16 @@ bool rows_add(struct rows *r, struct reader *in, bool keys)
 
 /* ---- making one ---- */
 
-struct taken {
+struct collected {
     struct buf rows; /* as they travel, but in the order in which they were visited */
     struct buf last; /* key */
     size_t *end;     /* of each, in rows */
     size_t count, capacity, bytes_max;
 };
 
-static bool take(void *ctx, struct bytes key, struct bytes value)
+static bool collect_row(void *ctx, struct bytes key, struct bytes value)
 {
-    struct taken *t = ctx;
+    struct collected *t = ctx;
     if (t->count && t->rows.size + key.size + value.size > t->bytes_max) return false;
     if (t->count == t->capacity) {
         t->capacity = t->capacity ? 2 * t->capacity : 16;
@@ -319,7 +319,7 @@ static bool take(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-static void taken_write(const struct taken *t, bool reverse, struct buf *out)
+static void collected_write(const struct collected *t, bool reverse, struct buf *out)
 {
     ASSERT(t->count <= UINT32_MAX);
     buf_u32(out, (uint32_t)t->count);
@@ -338,27 +338,27 @@ static struct bytes key_above(struct buf *out, struct bytes key)
 }
 
 /* A range that is empty (lo >= hi) is answered as it was asked; rows_add refuses it. */
-bool rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse, size_t bytes_max,
+bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse, size_t bytes_max,
                  struct buf *out)
 {
-    struct taken t = {.bytes_max = bytes_max};
+    struct collected t = {.bytes_max = bytes_max};
     struct buf end = {0};
     struct bytes value;
     enum view_result result;
     if (hi.size == 0) {
         result = view_get(v, lo, &value);
-        if (result == VIEW_FOUND) (void)take(&t, lo, value);
+        if (result == VIEW_FOUND) (void)collect_row(&t, lo, value);
         hi = key_above(&end, lo);
     } else {
-        result = view_range(v, lo, hi, reverse, take, &t);
-        bool cut = result == VIEW_FOUND; /* by take(), which had at least one */
-        if (cut && reverse) lo = buf_bytes(&t.last);
-        if (cut && !reverse) hi = key_above(&end, buf_bytes(&t.last));
+        result = view_range(v, lo, hi, reverse, collect_row, &t);
+        bool truncated = result == VIEW_FOUND; /* by take(), which had at least one */
+        if (truncated && reverse) lo = buf_bytes(&t.last);
+        if (truncated && !reverse) hi = key_above(&end, buf_bytes(&t.last));
     }
     if (result != VIEW_MISS) {
         buf_blob(out, lo);
         buf_blob(out, hi);
-        taken_write(&t, reverse, out);
+        collected_write(&t, reverse, out);
     }
     buf_deinit(&t.rows);
     buf_deinit(&t.last);
@@ -367,7 +367,7 @@ bool rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
     return result != VIEW_MISS;
 }
 
-void rows_encode_one(struct bytes key, struct bytes value, struct buf *out)
+void remote_rows_encode_one(struct bytes key, struct bytes value, struct buf *out)
 {
     struct buf end = {0};
     buf_blob(out, key), buf_blob(out, key_above(&end, key));
@@ -380,7 +380,7 @@ void rows_encode_one(struct bytes key, struct bytes value, struct buf *out)
 
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
-    const struct rows *r = ctx;
+    const struct remote_rows *r = ctx;
     const struct point *p = point_find(r, key);
     *value = (struct bytes){0};
     if (p && p->found) *value = bytes_of(p->data + p->key_size, p->value_size);
@@ -392,10 +392,10 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     return VIEW_FOUND;
 }
 
-static enum view_result range_rising(const struct rows *r, struct bytes lo, struct bytes hi,
+static enum view_result range_ascending(const struct remote_rows *r, struct bytes lo, struct bytes hi,
                                      view_each *each, void *ctx)
 {
-    const struct known *k = known_from(r, lo);
+    const struct known_range *k = known_from(r, lo);
     if (!k) return VIEW_MISS;
     bool whole = bytes_compare(buf_bytes(&k->hi), hi) >= 0;
     size_t end = row_find(r, whole ? hi : buf_bytes(&k->hi));
@@ -404,10 +404,10 @@ static enum view_result range_rising(const struct rows *r, struct bytes lo, stru
     return whole ? VIEW_ABSENT : VIEW_MISS;
 }
 
-static enum view_result range_falling(const struct rows *r, struct bytes lo, struct bytes hi,
+static enum view_result range_descending(const struct remote_rows *r, struct bytes lo, struct bytes hi,
                                       view_each *each, void *ctx)
 {
-    const struct known *k = known_below(r, hi);
+    const struct known_range *k = known_below(r, hi);
     if (!k) return VIEW_MISS;
     bool whole = bytes_compare(buf_bytes(&k->lo), lo) <= 0;
     size_t begin = row_find(r, whole ? lo : buf_bytes(&k->lo));
@@ -420,10 +420,10 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
                                      view_each *each, void *each_ctx)
 {
     if (bytes_compare(lo, hi) >= 0) return VIEW_ABSENT;
-    return (reverse ? range_falling : range_rising)(ctx, lo, hi, each, each_ctx);
+    return (reverse ? range_descending : range_ascending)(ctx, lo, hi, each, each_ctx);
 }
 
-struct view_source rows_source(struct rows *r)
+struct view_source remote_rows_source(struct remote_rows *r)
 {
     return (struct view_source){source_get, source_range, r};
 }
@@ -434,14 +434,14 @@ static void rewrite(struct buf *b, struct bytes s)
     buf_append_bytes(b, s);
 }
 
-static void missing_rising(const struct rows *r, struct buf *lo, struct buf *hi)
+static void missing_ascending(const struct remote_rows *r, struct buf *lo, struct buf *hi)
 {
-    size_t i = known_behind(r, buf_bytes(lo));
+    size_t i = known_after(r, buf_bytes(lo));
     if (known_from(r, buf_bytes(lo))) rewrite(lo, buf_bytes(&r->known[i++].hi));
     if (known_begins_below(r, i, buf_bytes(hi))) rewrite(hi, buf_bytes(&r->known[i].lo));
 }
 
-static void missing_falling(const struct rows *r, struct buf *lo, struct buf *hi)
+static void missing_descending(const struct remote_rows *r, struct buf *lo, struct buf *hi)
 {
     size_t i = known_find(r, buf_bytes(hi)); /* the one before ends below hi */
     if (known_below(r, buf_bytes(hi))) rewrite(hi, buf_bytes(&r->known[i].lo));
@@ -451,13 +451,13 @@ static void missing_falling(const struct rows *r, struct buf *lo, struct buf *hi
 
 /* Skips what is known where the reading begins, then ends where something is known again. If
  * nothing is missing, both are empty. */
-void rows_missing(const struct rows *r, struct buf *lo, struct buf *hi, bool reverse)
+void remote_rows_missing(const struct remote_rows *r, struct buf *lo, struct buf *hi, bool reverse)
 {
     if (hi->size == 0) {
         if (point_find(r, buf_bytes(lo)) || known_from(r, buf_bytes(lo))) buf_clear(lo);
         return;
     }
-    (reverse ? missing_falling : missing_rising)(r, lo, hi);
+    (reverse ? missing_descending : missing_ascending)(r, lo, hi);
     if (bytes_compare(buf_bytes(lo), buf_bytes(hi)) < 0) return;
     buf_clear(lo);
     buf_clear(hi);

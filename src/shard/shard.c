@@ -12,7 +12,7 @@
 #define VALUE_HEAD    9
 
 /* A replica that a split bore and that waits for its flush. */
-struct newborn {
+struct split_child {
     uint64_t position; /* of the split */
     uint32_t group;
     struct buf record;
@@ -20,14 +20,14 @@ struct newborn {
 
 struct shard_owner {
     struct shard shard; /* first: a shard is freed by its owner's address */
-    struct newborn *newborn;
-    uint32_t newborn_count;
+    struct split_child *children;
+    uint32_t child_count;
     void (*flushed)(void *ctx, struct shard *s, int error);
-    void (*born)(void *ctx, struct shard *s, const struct shard_record *newborn);
+    void (*child_created)(void *ctx, struct shard *s, const struct shard_record *child);
     void (*system)(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
                    bool deleted);
     void (*txn)(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted);
-    void (*snap)(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms);
+    void (*db_snapshot)(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
     void *ctx;
 };
 
@@ -39,10 +39,10 @@ static struct shard_owner *owner_of(struct shard *s)
 /* ---- the record ---- */
 
 /* Counts are sound (birth_decode). */
-static void counts_take(struct shard *s, const struct shard_record *r, struct reader counts)
+static void counts_load(struct shard *s, const struct shard_record *r, struct reader counts)
 {
-    for (struct birth_count c; birth_next_count(r, &counts, &c) == 1;) {
-        tally_add(&s->tally, c.db, c.slot, (int64_t)c.keys, false);
+    for (struct shard_slot_count c; shard_record_next_count(r, &counts, &c) == 1;) {
+        key_counts_add(&s->key_counts, c.db, c.slot, (int64_t)c.keys, false);
         s->keys += (int64_t)c.keys;
     }
 }
@@ -60,12 +60,12 @@ static void record_encode(const struct shard *s, struct buf *out)
                              .sealed = s->sealed,
                              .objid_base = s->objid_base,
                              .installed = s->installed,
-                             .trail = s->trail,
+                             .checksum = s->checksum,
                              .recovered_ms = s->recovered_ms,
                              .config_id = s->config_id,
                              .config = buf_bytes(&s->config)};
-    birth_encode(&r, out);
-    tally_encode(&s->tally, s->slot_lo, s->slot_hi, out);
+    shard_record_encode(&r, out);
+    key_counts_encode(&s->key_counts, s->slot_lo, s->slot_hi, out);
 }
 
 /* Takes the state over from the record: the slots' memory is made here. */
@@ -73,7 +73,7 @@ static bool record_decode(struct shard *s, struct bytes in)
 {
     struct shard_record r;
     struct reader counts;
-    if (!birth_decode(s->group, in, &r, &counts) || r.state == SHARD_DEAD) return false;
+    if (!shard_record_decode(s->group, in, &r, &counts) || r.state == SHARD_DEAD) return false;
     s->state = r.state;
     s->replica = r.replica;
     s->slot_lo = r.slot_lo;
@@ -84,29 +84,29 @@ static bool record_decode(struct shard *s, struct bytes in)
     s->sealed = r.sealed;
     s->objid_base = r.objid_base;
     s->installed = r.installed;
-    s->trail = r.trail;
+    s->checksum = r.checksum;
     s->recovered_ms = r.recovered_ms;
     s->config_id = r.config_id;
     buf_append_bytes(&s->config, r.config);
-    s->tally = (struct tally){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
+    s->key_counts = (struct key_counts){.slot_lo = s->slot_lo, .slot_hi = s->slot_hi};
     sweep_reset(s);
-    counts_take(s, &r, counts);
+    counts_load(s, &r, counts);
     return true;
 }
 
 /* ---- life ---- */
 
 /* The newborns that a flush up to `position` brought, in the order of their splits. */
-static void newborns_tell(struct shard_owner *o, uint64_t position)
+static void report_children(struct shard_owner *o, uint64_t position)
 {
-    while (o->newborn_count && o->newborn[0].position <= position) {
-        struct newborn n = o->newborn[0];
+    while (o->child_count && o->children[0].position <= position) {
+        struct split_child n = o->children[0];
         struct shard_record r;
         struct reader counts;
-        memmove(o->newborn, o->newborn + 1, --o->newborn_count * sizeof n);
-        bool good = birth_decode(n.group, buf_bytes(&n.record), &r, &counts);
+        memmove(o->children, o->children + 1, --o->child_count * sizeof n);
+        bool good = shard_record_decode(n.group, buf_bytes(&n.record), &r, &counts);
         ASSERT(good);
-        if (o->born) o->born(o->ctx, &o->shard, &r);
+        if (o->child_created) o->child_created(o->ctx, &o->shard, &r);
         buf_deinit(&n.record);
     }
 }
@@ -117,18 +117,18 @@ static void shard_flush_ended(void *ctx, uint64_t position, int error)
     if (error == 0) {
         ASSERT(position >= o->shard.flushed);
         o->shard.flushed = position;
-        newborns_tell(o, position);
+        report_children(o, position);
     }
     o->flushed(o->ctx, &o->shard, error);
 }
 
-static void shard_open_space(struct shard *s, const struct shard_options *options,
+static void shard_open_layers(struct shard *s, const struct shard_options *options,
                              struct bytes applied_key, struct bytes record)
 {
     struct buf lo = {0}, hi = {0};
     keys_slot(&lo, s->slot_lo);
     keys_slot(&hi, s->slot_hi);
-    s->space = space_new(&(struct space_options){.io = options->io,
+    s->layers = layers_new(&(struct layers_options){.io = options->io,
                                                  .engine = options->engine,
                                                  .cache = options->cache,
                                                  .lo = buf_bytes(&lo),
@@ -147,10 +147,10 @@ struct shard *shard_new(const struct shard_options *options, char *error, size_t
     struct buf key = {0}, record = {0};
 
     o->flushed = options->flushed;
-    o->born = options->born;
+    o->child_created = options->child_created;
     o->system = options->system;
     o->txn = options->txn;
-    o->snap = options->snap;
+    o->db_snapshot = options->db_snapshot;
     o->ctx = options->ctx;
     s->group = options->group;
     s->witness = options->witness;
@@ -160,7 +160,7 @@ struct shard *shard_new(const struct shard_options *options, char *error, size_t
     enum engine_result r = engine_get(options->engine, buf_bytes(&key), true, &record);
     bool ok = r == ENGINE_FOUND && record_decode(s, buf_bytes(&record));
     if (ok)
-        shard_open_space(s, options, buf_bytes(&key), buf_bytes(&record));
+        shard_open_layers(s, options, buf_bytes(&key), buf_bytes(&record));
     else if (r == ENGINE_ABSENT)
         snprintf(error, error_size, "group %u has no replica on this disk", s->group);
     else
@@ -178,12 +178,12 @@ void shard_free(struct shard *s)
 {
     if (!s) return;
     struct shard_owner *o = owner_of(s);
-    for (uint32_t i = 0; i < o->newborn_count; i++) buf_deinit(&o->newborn[i].record);
-    mem_free(o->newborn);
-    space_free(s->space);
+    for (uint32_t i = 0; i < o->child_count; i++) buf_deinit(&o->children[i].record);
+    mem_free(o->children);
+    layers_free(s->layers);
     buf_deinit(&s->batch);
     buf_deinit(&s->config);
-    tally_deinit(&s->tally);
+    key_counts_deinit(&s->key_counts);
     sweep_deinit(&s->sweep);
     mem_free(s);
 }
@@ -199,29 +199,29 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
 {
     switch (e->op) {
     case EFFECT_PUT:
-        space_put(s->space, position, e->key, e->value);
+        layers_put(s->layers, position, e->key, e->value);
         sweep_note_put(s, e->key);
         break;
-    case EFFECT_DEL: space_del(s->space, position, e->key); break;
-    case EFFECT_TRASH: space_trash(s->space, position, e->key); break;
-    case EFFECT_WIPE: space_wipe(s->space, position); break;
+    case EFFECT_DEL: layers_del(s->layers, position, e->key); break;
+    case EFFECT_TRASH: layers_trash(s->layers, position, e->key); break;
+    case EFFECT_WIPE: layers_wipe(s->layers, position); break;
     default: break;
     }
 }
 
-static void count_effect(struct shard *s, uint64_t position, const struct effect *e, bool own)
+static void count_effect(struct shard *s, uint64_t position, const struct effect *e, bool was_pending)
 {
     if (e->op == EFFECT_WIPE) {
         s->wiped = position;
-        tally_wipe(&s->tally, own);
+        key_counts_wipe(&s->key_counts, was_pending);
         s->keys = 0;
     } else if (e->op == EFFECT_COUNT && e->slot >= s->slot_lo && e->slot < s->slot_hi) {
-        tally_add(&s->tally, e->db, e->slot, e->delta, own);
+        key_counts_add(&s->key_counts, e->db, e->slot, e->delta, was_pending);
         s->keys += e->delta;
     }
 }
 
-static bool alone_sound(const struct shard *s, const struct effect *e)
+static bool structural_effect_valid(const struct shard *s, const struct effect *e)
 {
     switch (e->op) {
     case EFFECT_SPLIT: return e->slot > s->slot_lo && e->slot < s->slot_hi && e->group != s->group;
@@ -232,92 +232,92 @@ static bool alone_sound(const struct shard *s, const struct effect *e)
 
 /* Every effect decodes and lies in the group, one that must be alone is, and a sealed shard only
  * opens: checked whole before anything is written. *alone: that effect, or op 0. */
-static bool effects_sound(const struct shard *s, struct reader r, struct effect *alone)
+static bool effects_valid(const struct shard *s, struct reader r, struct effect *structural)
 {
     struct effect e;
     int more;
     uint64_t count = 0;
-    alone->op = 0;
+    structural->op = 0;
     while ((more = effects_next(&r, &e)) == 1) {
         count++;
         if (e.op <= EFFECT_TRASH && !key_is_ours(s, e.key)) return false;
         if (s->sealed && e.op != EFFECT_SEAL) return false;
-        if (!effect_is_alone(&e)) continue;
-        if (!alone_sound(s, &e)) return false;
-        *alone = e;
+        if (!effect_needs_own_entry(&e)) continue;
+        if (!structural_effect_valid(s, &e)) return false;
+        *structural = e;
     }
-    return more == 0 && (!alone->op || count == 1);
+    return more == 0 && (!structural->op || count == 1);
 }
 
 /* Rows that are no user's. */
-static void tell_rows(struct shard *s, const struct effect *e)
+static void report_internal_row(struct shard *s, const struct effect *e)
 {
     struct shard_owner *o = owner_of(s);
     if (e->op != EFFECT_PUT && e->op != EFFECT_DEL) return;
     if (o->system && keys_is_system(e->key))
-        o->system(o->ctx, s, keys_user(e->key, KEYS_SYSTEM_HEAD), e->value, e->op == EFFECT_DEL);
+        o->system(o->ctx, s, keys_suffix(e->key, KEYS_SYSTEM_HEAD), e->value, e->op == EFFECT_DEL);
     if (e->key.size < KEYS_TXN_HEAD || e->key.data[2] != KEYS_TXN) return;
-    if (e->op == EFFECT_PUT) s->txnless = false;
+    if (e->op == EFFECT_PUT) s->no_txn_rows = false;
     if (o->txn) o->txn(o->ctx, s, e->key, e->value, e->op == EFFECT_DEL);
 }
 
 /* What applying an entry found in it that is done once it is applied. */
-struct after {
-    struct effect alone; /* op 0: none */
-    bool snaps;
+struct deferred_effects {
+    struct effect structural; /* op 0: none */
+    bool has_db_snapshot;
 };
 
-static void tell_snaps(struct shard *s, struct bytes value)
+static void report_db_snapshots(struct shard *s, struct bytes value)
 {
     struct shard_owner *o = owner_of(s);
     struct reader r = reader_of(value);
     struct effect e;
     (void)reader_take(&r, VALUE_HEAD);
-    while (o->snap && effects_next(&r, &e) == 1)
-        if (e.op == EFFECT_SNAP) o->snap(o->ctx, s, e.cut, e.ttl_ms);
+    while (o->db_snapshot && effects_next(&r, &e) == 1)
+        if (e.op == EFFECT_DB_SNAPSHOT) o->db_snapshot(o->ctx, s, e.snapshot_id, e.ttl_ms);
 }
 
-static bool apply_value(struct shard *s, uint64_t position, struct bytes value, bool own,
-                        struct after *after)
+static bool apply_value(struct shard *s, uint64_t position, struct bytes value, bool was_pending,
+                        struct deferred_effects *after)
 {
     struct reader r = reader_of(value);
     struct effect e;
     uint8_t version = reader_u8(&r);
     int64_t now_ms = (int64_t)reader_u64(&r);
 
-    if (r.bad || version != VALUE_VERSION || !effects_sound(s, r, &after->alone)) return false;
+    if (r.bad || version != VALUE_VERSION || !effects_valid(s, r, &after->structural)) return false;
     if (now_ms > s->now_ms) s->now_ms = now_ms;
     s->entry_ms = now_ms;
     while (!s->witness && effects_next(&r, &e) == 1) {
-        if (!own) write_effect(s, position, &e);
-        count_effect(s, position, &e, own);
-        tell_rows(s, &e);
-        after->snaps |= e.op == EFFECT_SNAP;
+        if (!was_pending) write_effect(s, position, &e);
+        count_effect(s, position, &e, was_pending);
+        report_internal_row(s, &e);
+        after->has_db_snapshot |= e.op == EFFECT_DB_SNAPSHOT;
     }
     return true;
 }
 
 /* The newborn's state is all that the shard held of its slots at the split. */
-static void newborn_add(struct shard *s, const struct shard_record *r)
+static void child_add(struct shard *s, const struct shard_record *r)
 {
     struct shard_owner *o = owner_of(s);
     struct buf at = {0}, key = {0};
-    o->newborn = mem_realloc(o->newborn, (o->newborn_count + 1) * sizeof *o->newborn);
-    struct newborn *n = &o->newborn[o->newborn_count++];
-    *n = (struct newborn){.position = r->applied, .group = r->group};
-    birth_encode(r, &n->record);
-    tally_encode(&s->tally, r->slot_lo, r->slot_hi, &n->record);
+    o->children = mem_realloc(o->children, (o->child_count + 1) * sizeof *o->children);
+    struct split_child *n = &o->children[o->child_count++];
+    *n = (struct split_child){.position = r->applied, .group = r->group};
+    shard_record_encode(r, &n->record);
+    key_counts_encode(&s->key_counts, r->slot_lo, r->slot_hi, &n->record);
     keys_slot(&at, r->slot_lo);
     keys_applied(&key, r->group);
-    space_narrow(s->space, buf_bytes(&at), buf_bytes(&key), buf_bytes(&n->record));
+    layers_narrow(s->layers, buf_bytes(&at), buf_bytes(&key), buf_bytes(&n->record));
     buf_deinit(&at), buf_deinit(&key);
-    if (MUTANT(MUTANT_BORN_EARLY)) newborns_tell(o, r->applied);
+    if (MUTANT(MUTANT_SPLIT_CHILD_OPENED_EARLY)) report_children(o, r->applied);
 }
 
 /* Nothing is pending: at the leader nothing was evaluated since the split was. */
 static void shard_split(struct shard *s, const struct paxos_entry *e, const struct effect *split)
 {
-    struct paxos_id id = {e->position, e->born};
+    struct paxos_id id = {e->position, e->origin};
     struct shard_record r = {.group = split->group,
                              .state = SHARD_LIVE,
                              .replica = s->replica,
@@ -327,14 +327,14 @@ static void shard_split(struct shard *s, const struct paxos_entry *e, const stru
                              .last_valid = id,
                              .now_ms = s->now_ms,
                              .objid_base = s->objid_base, /* its positions go on from here */
-                             .trail = s->trail,
+                             .checksum = s->checksum,
                              .recovered_ms = s->recovered_ms,
                              .config_id = id,
                              .config = split->value};
     ASSERT(s->applied == e->position && s->written_high <= s->applied);
-    newborn_add(s, &r);
-    s->keys -= tally_sum(&s->tally, r.slot_lo, r.slot_hi);
-    tally_resize(&s->tally, split->slot);
+    child_add(s, &r);
+    s->keys -= key_counts_sum(&s->key_counts, r.slot_lo, r.slot_hi);
+    key_counts_resize(&s->key_counts, split->slot);
     s->slot_hi = split->slot;
 }
 
@@ -348,11 +348,11 @@ static bool neighbour_read(struct shard *s, const struct effect *e, struct buf *
     struct buf key = {0};
     struct io *io;
     struct engine *engine;
-    space_source(s->space, &io, &engine);
+    layers_get_backend(s->layers, &io, &engine);
     keys_applied(&key, e->group);
     enum engine_result result = engine_get(engine, buf_bytes(&key), true, value);
     buf_deinit(&key);
-    return result == ENGINE_FOUND && birth_decode(e->group, buf_bytes(value), r, counts) &&
+    return result == ENGINE_FOUND && shard_record_decode(e->group, buf_bytes(value), r, counts) &&
            r->state == SHARD_LIVE && r->slot_lo == s->slot_hi && r->sealed == e->sealed &&
            r->sealed > 0;
 }
@@ -374,7 +374,7 @@ bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed)
     struct effect e = {.group = group, .sealed = sealed};
     struct shard_record r;
     struct buf record = {0};
-    bool ready = !space_wiped(s->space) && neighbour_read(s, &e, &record, &r, &counts);
+    bool ready = !layers_has_wipe(s->layers) && neighbour_read(s, &e, &record, &r, &counts);
     buf_deinit(&record);
     return ready;
 }
@@ -383,7 +383,7 @@ bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed)
 static void slots_grow(struct shard *s, uint16_t slot_hi)
 {
     size_t had = (size_t)(s->slot_hi - s->slot_lo);
-    tally_resize(&s->tally, slot_hi);
+    key_counts_resize(&s->key_counts, slot_hi);
     s->slot_hi = slot_hi;
     sweep_widen(s, had);
 }
@@ -407,16 +407,16 @@ static bool shard_merge(struct shard *s, const struct effect *e)
     bool good = neighbour_read(s, e, &value, &r, &counts);
     if (good) {
         slots_grow(s, r.slot_hi);
-        counts_take(s, &r, counts);
+        counts_load(s, &r, counts);
         objids_merge(s, &r, e->dense_ids);
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
-        if (r.trail.origin == SHARD_ORIGIN) s->trail.sum += hash_mix(r.trail.sum);
+        if (r.checksum.origin == STATE_CHECKSUM_BOOTSTRAP) s->checksum.sum += hash_mix(r.checksum.sum);
         r.state = SHARD_DEAD;
-        birth_encode(&r, &tombstone);
+        shard_record_encode(&r, &tombstone);
         keys_applied(&key, e->group);
         keys_slot(&hi, s->slot_hi);
-        space_widen(s->space, buf_bytes(&hi), buf_bytes(&key), buf_bytes(&tombstone));
+        layers_widen(s->layers, buf_bytes(&hi), buf_bytes(&key), buf_bytes(&tombstone));
     }
     buf_deinit(&value), buf_deinit(&key), buf_deinit(&hi), buf_deinit(&tombstone);
     return good;
@@ -424,27 +424,27 @@ static bool shard_merge(struct shard *s, const struct effect *e)
 
 /* ---- the trail ---- */
 
-static void trail_mark(struct shard *s)
+static void checksum_checkpoint(struct shard *s)
 {
-    uint64_t i = s->applied / SHARD_MARK_EVERY % SHARD_MARKS;
-    if (s->applied % SHARD_MARK_EVERY) return;
-    s->mark[i].position = s->applied;
-    s->mark[i].sum = s->trail.sum;
+    uint64_t i = s->applied / SHARD_CHECKPOINT_INTERVAL % SHARD_CHECKPOINTS;
+    if (s->applied % SHARD_CHECKPOINT_INTERVAL) return;
+    s->checkpoint[i].position = s->applied;
+    s->checkpoint[i].sum = s->checksum.sum;
 }
 
-bool shard_trail_at(const struct shard *s, uint64_t position, uint64_t *sum)
+bool shard_checksum_at(const struct shard *s, uint64_t position, uint64_t *sum)
 {
-    uint64_t i = position / SHARD_MARK_EVERY % SHARD_MARKS;
+    uint64_t i = position / SHARD_CHECKPOINT_INTERVAL % SHARD_CHECKPOINTS;
     bool now = position == s->applied;
-    *sum = now ? s->trail.sum : s->mark[i].sum;
-    return position && (now || s->mark[i].position == position);
+    *sum = now ? s->checksum.sum : s->checkpoint[i].sum;
+    return position && (now || s->checkpoint[i].position == position);
 }
 
-void shard_trail_adopt(struct shard *s, uint64_t origin, uint64_t more)
+void shard_checksum_adopt(struct shard *s, uint64_t origin, uint64_t delta)
 {
-    s->trail.origin = origin;
-    s->trail.sum += more;
-    for (int i = 0; i < SHARD_MARKS; i++) s->mark[i].sum += more;
+    s->checksum.origin = origin;
+    s->checksum.sum += delta;
+    for (int i = 0; i < SHARD_CHECKPOINTS; i++) s->checkpoint[i].sum += delta;
 }
 
 /* ---- applying an entry ---- */
@@ -454,54 +454,54 @@ void shard_trail_adopt(struct shard *s, uint64_t origin, uint64_t more)
 static void apply_config(struct shard *s, const struct paxos_entry *e, struct bytes value)
 {
     if (e->position <= s->config_id.position) return;
-    s->config_id = (struct paxos_id){e->position, e->born};
+    s->config_id = (struct paxos_id){e->position, e->origin};
     buf_clear(&s->config);
     buf_append_bytes(&s->config, value);
 }
 
 bool shard_apply(struct shard *s, const struct paxos_entry *e, bool valid, struct bytes value,
-                 bool own)
+                 bool was_pending)
 {
-    struct after after = {0};
-    const struct effect *alone = &after.alone;
+    struct deferred_effects after = {0};
+    const struct effect *structural = &after.structural;
     ASSERT(e->position == s->applied + 1 && s->state == SHARD_LIVE);
     ASSERT(!valid || e->kind == PAXOS_DATA || e->kind == PAXOS_CONFIG);
 
     if (valid && e->kind == PAXOS_CONFIG) {
         apply_config(s, e, value);
     } else if (valid) {
-        if (!apply_value(s, e->position, value, own, &after)) return false;
-        s->last_valid = (struct paxos_id){e->position, e->born};
-        s->trail.sum += hash_mix(e->hash ^ hash_mix(e->position));
+        if (!apply_value(s, e->position, value, was_pending, &after)) return false;
+        s->last_valid = (struct paxos_id){e->position, e->origin};
+        s->checksum.sum += hash_mix(e->hash ^ hash_mix(e->position));
     }
     s->applied = e->position;
-    space_set_applied(s->space, s->applied);
+    layers_set_applied(s->layers, s->applied);
     if (s->written_high < s->applied) s->written_high = s->applied;
     if (s->boundary <= s->applied) s->boundary = 0;
-    if (s->passed <= s->applied) s->passed = 0;
-    if (after.snaps) tell_snaps(s, value);
-    if (alone->op == EFFECT_SPLIT) shard_split(s, e, alone);
-    if (alone->op == EFFECT_SEAL) s->sealed = alone->sealed ? e->position : 0;
-    bool good = alone->op != EFFECT_MERGE || shard_merge(s, alone);
-    trail_mark(s);
+    if (s->pending_config <= s->applied) s->pending_config = 0;
+    if (after.has_db_snapshot) report_db_snapshots(s, value);
+    if (structural->op == EFFECT_SPLIT) shard_split(s, e, structural);
+    if (structural->op == EFFECT_SEAL) s->sealed = structural->sealed ? e->position : 0;
+    bool good = structural->op != EFFECT_MERGE || shard_merge(s, structural);
+    checksum_checkpoint(s);
     return good;
 }
 
 /* ---- leading ---- */
 
-void shard_lead(struct shard *s, uint64_t next)
+void shard_begin_leading(struct shard *s, uint64_t next)
 {
     ASSERT(next == s->applied + 1 && s->state == SHARD_LIVE && !s->witness);
     ASSERT(s->batch.size == 0);
     s->next = next;
     s->written_high = s->applied;
-    tally_forget_pending(&s->tally);
+    key_counts_drop_pending(&s->key_counts);
     s->objects = 0;
-    s->boundary = s->passed = 0;
+    s->boundary = s->pending_config = 0;
 }
 
 /* One large batch should not hold its memory for ever. */
-static void batch_empty(struct shard *s)
+static void batch_reset(struct shard *s)
 {
     if (s->batch.capacity > 2 * SHARD_BATCH_MAX)
         buf_deinit(&s->batch);
@@ -509,20 +509,20 @@ static void batch_empty(struct shard *s)
         buf_clear(&s->batch);
 }
 
-void shard_lost(struct shard *s)
+void shard_end_leading(struct shard *s)
 {
-    if (!MUTANT(MUTANT_KEEP_PENDING)) space_drop_pending(s->space);
-    batch_empty(s);
+    if (!MUTANT(MUTANT_KEEP_PENDING)) layers_drop_pending(s->layers);
+    batch_reset(s);
     sweep_reset(s);
     s->written_high = s->applied;
-    tally_forget_pending(&s->tally);
-    s->next = s->boundary = s->passed = 0;
+    key_counts_drop_pending(&s->key_counts);
+    s->next = s->boundary = s->pending_config = 0;
 }
 
 struct source {
     struct shard *shard;
     bool block, failed;
-    uint64_t saw;
+    uint64_t pending_position;
     uint64_t newest; /* nothing that was read was written later */
 };
 
@@ -532,7 +532,7 @@ static enum view_result view_result_of(struct source *c, enum engine_result r)
     case ENGINE_FOUND: return VIEW_FOUND;
     case ENGINE_ABSENT: return VIEW_ABSENT;
     case ENGINE_E_IO:
-        if (MUTANT(MUTANT_UNREAD_ABSENT)) return VIEW_ABSENT;
+        if (MUTANT(MUTANT_READ_ERROR_AS_ABSENT)) return VIEW_ABSENT;
         c->failed = true;
         return VIEW_MISS;
     case ENGINE_MISS: break;
@@ -546,8 +546,8 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     struct shard *s = c->shard;
     uint64_t at;
     ASSERT(key_is_ours(s, key)); /* the view refuses others */
-    enum engine_result result = space_get_at(s->space, key, c->block, value, &at);
-    if (at > s->applied && at > c->saw) c->saw = at;
+    enum engine_result result = layers_get_at(s->layers, key, c->block, value, &at);
+    if (at > s->applied && at > c->pending_position) c->pending_position = at;
     if (at < s->flushed) at = s->flushed; /* the engine does not say when */
     if (at > c->newest) c->newest = at;
     return view_result_of(c, result);
@@ -560,9 +560,9 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 {
     struct source *c = ctx;
     struct shard *s = c->shard;
-    if (s->written_high > s->applied) c->saw = s->written_high;
+    if (s->written_high > s->applied) c->pending_position = s->written_high;
     c->newest = s->written_high > s->applied ? s->written_high : s->applied;
-    return view_result_of(c, space_range(s->space, lo, hi, reverse, c->block, each, each_ctx));
+    return view_result_of(c, layers_range(s->layers, lo, hi, reverse, c->block, each, each_ctx));
 }
 
 static uint64_t objid_first(const struct shard *s)
@@ -585,9 +585,9 @@ static void batch_add(struct shard *s, struct view *v)
     buf_append_bytes(&s->batch, buf_bytes(&v->effects));
     while (effects_next(&r, &e) == 1) {
         write_effect(s, s->next, &e);
-        if (e.op == EFFECT_COUNT) tally_pend(&s->tally, e.db, e.delta);
-        if (e.op == EFFECT_WIPE) tally_pend_wipe(&s->tally);
-        if (effect_is_alone(&e)) s->boundary = s->next;
+        if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, e.db, e.delta);
+        if (e.op == EFFECT_WIPE) key_counts_wipe_pending(&s->key_counts);
+        if (effect_needs_own_entry(&e)) s->boundary = s->next;
     }
     s->objects = (uint32_t)(v->objid_next - objid_first(s));
     ASSERT(s->objects <= SHARD_OBJECTS_MAX);
@@ -602,14 +602,14 @@ static void evaluation_begin(struct shard *s, struct view *v, struct source *sou
     view_begin(v, &src, wall_ms > s->now_ms ? wall_ms : s->now_ms, random,
                objid_first(s) | s->objects, s->slot_lo, s->slot_hi);
     v->objids_exhausted = s->objid_base + s->next > SHARD_OBJID_POSITION_MAX;
-    v->mixed = tally_is_mixed(&s->tally);
+    v->mixed = key_counts_is_mixed(&s->key_counts);
     v->effects_max = s->effects_max;
     v->config = buf_bytes(&s->config);
 }
 
 static void task_run(const struct shard *s, struct view *v, const struct shard_task *task)
 {
-    struct tally_db counted = tally_of(&s->tally, task->db);
+    struct key_counts_db counted = key_counts_get(&s->key_counts, task->db);
     v->db = task->db;
     v->keys = counted.keys + counted.pending;
     task->run(task->ctx, v);
@@ -619,16 +619,16 @@ static void task_run(const struct shard *s, struct view *v, const struct shard_t
  * evaluated behind it until it is applied. */
 static bool must_wait(const struct shard *s, const struct view *v)
 {
-    return s->boundary || (v->alone && (s->batch.size || s->passed));
+    return s->boundary || (v->structural && (s->batch.size || s->pending_config));
 }
 
 enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct shard_task *task,
-                                 int64_t wall_ms, uint64_t random, uint64_t *saw)
+                                 int64_t wall_ms, uint64_t random, uint64_t *pending_position)
 {
     struct source source = {s, task->block, false, 0, 0};
 
     evaluation_begin(s, v, &source, wall_ms, random);
-    *saw = 0;
+    *pending_position = 0;
     if (s->sealed && !task->on_sealed && !MUTANT(MUTANT_SEALED_SERVES)) {
         v->refused = VIEW_SEALED;
         return SHARD_REFUSED;
@@ -638,22 +638,22 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
         v->refused = VIEW_EFFECTS_TOO_LARGE;
     if (v->objids_exhausted && v->objid_next != (objid_first(s) | s->objects) && !v->refused)
         v->refused = VIEW_NO_OBJIDS;
-    *saw = source.saw;
+    *pending_position = source.pending_position;
     if (source.failed) return SHARD_FAILED;
     if (v->refused) return SHARD_REFUSED;
     if (v->missed) return SHARD_MISS;
     if (view_wrote(v) && must_wait(s, v)) {
-        v->refused = VIEW_LATER;
+        v->refused = VIEW_RETRY_LATER;
         return SHARD_REFUSED;
     }
-    if (task->sees_all && s->written_high > s->applied) source.saw = s->written_high;
+    if (task->reads_all && s->written_high > s->applied) source.pending_position = s->written_high;
     if (view_wrote(v)) {
         batch_add(s, v);
-        source.saw = s->next;
+        source.pending_position = s->next;
     }
-    *saw = source.saw;
-    s->upto = task->sees_all && s->applied > source.newest ? s->applied : source.newest;
-    if (source.saw > s->upto) s->upto = source.saw;
+    *pending_position = source.pending_position;
+    s->depends_on = task->reads_all && s->applied > source.newest ? s->applied : source.newest;
+    if (source.pending_position > s->depends_on) s->depends_on = source.pending_position;
     return SHARD_DONE;
 }
 
@@ -674,34 +674,34 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
 void shard_proposed(struct shard *s)
 {
     ASSERT(s->next > 0 && s->written_high == s->next);
-    batch_empty(s);
+    batch_reset(s);
     s->next++;
     s->objects = 0;
 }
 
-void shard_passed(struct shard *s)
+void shard_proposed_config(struct shard *s)
 {
     ASSERT(s->next > 0 && s->batch.size == 0);
-    s->passed = s->next++;
+    s->pending_config = s->next++;
 }
 
 /* ---- the rest ---- */
 
 bool shard_flush(struct shard *s)
 {
-    bool rests = s->sealed && s->flushed >= s->sealed; /* and may be closed any time */
-    if (space_flushing(s->space) || s->applied == s->flushed || s->state != SHARD_LIVE || rests)
+    bool flushed_to_seal = s->sealed && s->flushed >= s->sealed; /* and may be closed any time */
+    if (layers_flushing(s->layers) || s->applied == s->flushed || s->state != SHARD_LIVE || flushed_to_seal)
         return false;
     struct buf record = {0};
     record_encode(s, &record);
-    bool started = space_flush(s->space, s->applied, buf_bytes(&record));
+    bool started = layers_flush(s->layers, s->applied, buf_bytes(&record));
     buf_deinit(&record);
     return started;
 }
 
-bool shard_unborn(const struct shard *s)
+bool shard_has_unflushed_child(const struct shard *s)
 {
-    return space_narrowed(s->space);
+    return layers_has_unflushed_split(s->layers);
 }
 
 struct row_walk {
@@ -715,7 +715,7 @@ static bool row_visit(void *ctx, struct bytes key, struct bytes value)
 {
     struct row_walk *w = ctx;
     w->rows++;
-    w->each(w->ctx, keys_user(key, w->head), value);
+    w->each(w->ctx, keys_suffix(key, w->head), value);
     return true;
 }
 
@@ -725,7 +725,7 @@ static bool rows_of_kind(struct shard *s, uint16_t slot, uint8_t kind, struct ro
     keys_kind(&lo, slot, kind);
     keys_kind(&hi, slot, kind + 1);
     enum engine_result result =
-        space_range_applied(s->space, buf_bytes(&lo), buf_bytes(&hi), true, row_visit, walk);
+        layers_range_applied(s->layers, buf_bytes(&lo), buf_bytes(&hi), true, row_visit, walk);
     buf_deinit(&lo), buf_deinit(&hi);
     return result == ENGINE_ABSENT;
 }
@@ -741,25 +741,25 @@ bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, 
                      void *ctx)
 {
     struct row_walk walk = {each, ctx, 0, 0};
-    if (s->txnless) return true;
+    if (s->no_txn_rows) return true;
     bool read = rows_of_kind(s, s->slot_lo, KEYS_TXN, &walk);
-    s->txnless = read && !walk.rows;
+    s->no_txn_rows = read && !walk.rows;
     return read;
 }
 
 int64_t shard_slot_keys(const struct shard *s, uint16_t slot)
 {
-    return slot >= s->slot_lo && slot < s->slot_hi ? tally_sum(&s->tally, slot, slot + 1) : 0;
+    return slot >= s->slot_lo && slot < s->slot_hi ? key_counts_sum(&s->key_counts, slot, slot + 1) : 0;
 }
 
 /* Counts change only as entries are applied, and a check comes far more often than those. */
 static void check_counts(struct shard *s)
 {
     int64_t sum = 0;
-    if (s->summed == s->applied) return;
-    for (uint8_t db = 0; db < s->tally.dbs; db++) sum += s->tally.db[db].keys;
-    ASSERT(sum == s->keys && sum == tally_sum(&s->tally, s->slot_lo, s->slot_hi));
-    s->summed = s->applied;
+    if (s->counts_checked_at == s->applied) return;
+    for (uint8_t db = 0; db < s->key_counts.dbs; db++) sum += s->key_counts.db[db].keys;
+    ASSERT(sum == s->keys && sum == key_counts_sum(&s->key_counts, s->slot_lo, s->slot_hi));
+    s->counts_checked_at = s->applied;
 }
 
 void shard_check(struct shard *s)
@@ -771,5 +771,5 @@ void shard_check(struct shard *s)
     ASSERT(s->written_high >= s->applied || s->next == 0);
     ASSERT(!s->witness || s->keys == 0);
     ASSERT(s->boundary == 0 || (s->boundary > s->applied && s->boundary <= s->next));
-    space_check(s->space);
+    layers_check(s->layers);
 }

@@ -45,8 +45,8 @@
  * (redis/internal/write_set.h); the gap up to 2^47 is for transactions that are already prepared. */
 #define SHARD_OBJID_POSITION_MAX ((1ull << 47) - (1ull << 40))
 #define SHARD_OBJECTS_MAX        0xffffu /* collections one entry may create */
-#define SHARD_MARKS              8
-#define SHARD_MARK_EVERY         1024 /* positions */
+#define SHARD_CHECKPOINTS              8
+#define SHARD_CHECKPOINT_INTERVAL         1024 /* positions */
 
 struct shard {
     uint32_t group;
@@ -54,7 +54,7 @@ struct shard {
     bool witness;  /* entries count for its record alone; it has no data */
     uint16_t replica;
     uint16_t slot_lo, slot_hi;
-    struct space *space;
+    struct layers *layers;
     uint64_t sealed; /* position of the SEAL that holds; 0: none */
     uint64_t wiped;  /* position of the last wipe that was applied since it was opened */
     uint64_t objid_base;
@@ -64,18 +64,18 @@ struct shard {
 
     uint64_t applied; /* highest position applied (or skipped) */
     struct paxos_id last_valid;
-    struct shard_trail trail; /* up to there */
+    struct state_checksum checksum; /* up to there */
     int64_t recovered_ms;     /* as in its record */
     struct {
         uint64_t position, sum; /* 0: none yet */
-    } mark[SHARD_MARKS];        /* what it was at the last multiples of SHARD_MARK_EVERY */
+    } checkpoint[SHARD_CHECKPOINTS];        /* what it was at the last multiples of SHARD_MARK_EVERY */
     int64_t now_ms;             /* of the last applied entry, or of the batch if later */
     int64_t entry_ms;           /* of the entry that was applied last: the same on all replicas */
     int64_t keys;               /* live keys, applied */
-    struct tally tally;         /* the same by database and slot */
-    bool txnless;               /* it has no row of a transaction: looking for them reads a block of
+    struct key_counts key_counts;         /* the same by database and slot */
+    bool no_txn_rows;               /* it has no row of a transaction: looking for them reads a block of
                                    each sorted file, and those of large values are large */
-    uint64_t summed;            /* up to there shard_check has found that they add up */
+    uint64_t counts_checked_at;            /* up to there shard_check has found that they add up */
 
     /* leader only */
     uint64_t next;         /* position of the open batch */
@@ -83,8 +83,8 @@ struct shard {
                               is pending */
     uint32_t objects;      /* object ids used in the open batch */
     uint64_t boundary; /* position of a split, seal or merge in the batch or proposed; 0: none */
-    uint64_t passed;   /* position of the last entry that shard_passed let by; 0: none */
-    uint64_t upto;    /* whoever has applied that has all that the last evaluation read and wrote */
+    uint64_t pending_config;   /* position of the last entry that shard_passed let by; 0: none */
+    uint64_t depends_on;    /* whoever has applied that has all that the last evaluation read and wrote */
     struct buf batch; /* value of the entry to propose: header and effects; empty: nothing */
     struct sweep sweep;
 
@@ -95,14 +95,14 @@ struct shard {
 struct shard_options {
     struct io *io;
     struct engine *engine;
-    struct space_cache *cache;
+    struct value_cache *cache;
     uint32_t group;
     bool witness;
     size_t batch_max, effects_max; /* 0: SHARD_BATCH_MAX and SHARD_EFFECTS_MAX */
     void (*flushed)(void *ctx, struct shard *s, int error);
     /* A flush brought a newborn's record: its shard may be opened. Before `flushed` of that flush;
      * may not free `s`. The record is borrowed for the call. May be NULL. */
-    void (*born)(void *ctx, struct shard *s, const struct shard_record *newborn);
+    void (*child_created)(void *ctx, struct shard *s, const struct shard_record *child);
     /* A valid entry that is being applied puts or deletes a system row (slot 0). In its order. May
      * be NULL. */
     void (*system)(void *ctx, struct shard *s, struct bytes suffix, struct bytes value,
@@ -111,7 +111,7 @@ struct shard_options {
     void (*txn)(void *ctx, struct shard *s, struct bytes key, struct bytes value, bool deleted);
     /* A valid entry that was just applied has a SNAP: the state as it is now is to be kept for so
      * long; 0: what was kept for this cut goes. Not of a witness. May be NULL. */
-    void (*snap)(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms);
+    void (*db_snapshot)(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms);
     void *ctx;
 };
 
@@ -126,12 +126,12 @@ void shard_free(struct shard *s);
  * be decoded (a bug or damage: the node must stop). A configuration older than the one the replica
  * was born with is passed over. */
 bool shard_apply(struct shard *s, const struct paxos_entry *e, bool valid, struct bytes value,
-                 bool own);
+                 bool was_pending);
 
 /* The trail's sum at a position, if that is known still: at what is applied, and at the marks. */
-bool shard_trail_at(const struct shard *s, uint64_t position, uint64_t *sum);
+bool shard_checksum_at(const struct shard *s, uint64_t position, uint64_t *sum);
 /* Counts from another replica's origin from now on: `more` is the difference of the sums. */
-void shard_trail_adopt(struct shard *s, uint64_t origin, uint64_t more);
+void shard_checksum_adopt(struct shard *s, uint64_t origin, uint64_t delta);
 
 /* Is the value of a valid DATA entry a MERGE, of which group, sealed at which of its positions? */
 bool shard_value_merges(struct bytes value, uint32_t *group, uint64_t *sealed);
@@ -143,9 +143,9 @@ bool shard_merge_ready(struct shard *s, uint32_t group, uint64_t sealed);
 /* ---- leader ---- */
 
 /* A leadership begins: everything chosen is applied; the next entry goes to `next`. */
-void shard_lead(struct shard *s, uint64_t next);
+void shard_begin_leading(struct shard *s, uint64_t next);
 /* It ended: pending writes are forgotten. */
-void shard_lost(struct shard *s);
+void shard_end_leading(struct shard *s);
 
 enum shard_result {
     SHARD_DONE,
@@ -159,7 +159,7 @@ enum shard_result {
 struct shard_task {
     void (*run)(void *ctx, struct view *v);
     void *ctx;
-    bool sees_all;
+    bool reads_all;
     bool block;     /* wait for the disk instead of a miss */
     bool on_sealed; /* runs on a sealed shard, too: to open it again; others are refused there */
     uint8_t db;     /* that it begins in */
@@ -168,7 +168,7 @@ struct shard_task {
  * before the answer may leave (0: nothing pending was seen). After MISS run it again once the fetch
  * is done; the caller throws its answer away. */
 enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct shard_task *task,
-                                 int64_t wall_ms, uint64_t random, uint64_t *saw);
+                                 int64_t wall_ms, uint64_t random, uint64_t *pending_position);
 /* Runs a task on what is applied, at a replica that does not lead; what it writes (it met an
  * expired key) is forgotten. Time is the group's as applied, so that a key is never gone here
  * before it is at the leader. */
@@ -179,11 +179,11 @@ enum shard_result shard_read(struct shard *s, struct view *v, const struct shard
 void shard_proposed(struct shard *s);
 /* Something else than a batch (a configuration) was proposed at `next`. The batch is empty: what
  * was evaluated for that position is in the space already. */
-void shard_passed(struct shard *s);
+void shard_proposed_config(struct shard *s);
 
 /* ---- flushing ---- */
 bool shard_flush(struct shard *s);        /* starts; false: one runs already, or nothing to flush */
-bool shard_unborn(const struct shard *s); /* a newborn waits for its flush */
+bool shard_has_unflushed_child(const struct shard *s); /* a newborn waits for its flush */
 
 /* Visits the applied system rows in the order of their suffixes; blocking: at start and after an
  * install. Nothing to visit in shards without slot 0. False: the engine failed. */

@@ -22,13 +22,13 @@
 
 /* ---- bytes ---- */
 
-static void seal(struct buf *b, uint64_t seed)
+static void append_checksum(struct buf *b, uint64_t seed)
 {
     buf_u64(b, hash64(buf_bytes(b), seed));
 }
 
 /* What the checksum stands behind, if it is right; else empty. */
-static struct bytes unseal(struct bytes b, uint64_t seed)
+static struct bytes strip_checksum(struct bytes b, uint64_t seed)
 {
     if (b.size <= CHECKSUM_SIZE) return (struct bytes){0};
     struct bytes body = bytes_of(b.data, b.size - CHECKSUM_SIZE);
@@ -36,9 +36,9 @@ static struct bytes unseal(struct bytes b, uint64_t seed)
     return reader_u64(&r) == hash64(body, seed) ? body : (struct bytes){0};
 }
 
-static uint64_t checksum_of(struct bytes sealed)
+static uint64_t checksum_of(struct bytes bytes_with_checksum)
 {
-    struct reader r = reader_of(bytes_of(sealed.data + sealed.size - CHECKSUM_SIZE, CHECKSUM_SIZE));
+    struct reader r = reader_of(bytes_of(bytes_with_checksum.data + bytes_with_checksum.size - CHECKSUM_SIZE, CHECKSUM_SIZE));
     return reader_u64(&r);
 }
 
@@ -46,14 +46,14 @@ static uint64_t checksum_of(struct bytes sealed)
 static bool header_open(uint32_t group, struct bytes header, struct shard_record *record,
                         struct bytes *counts)
 {
-    struct reader in = reader_of(unseal(header, 0)), rest;
+    struct reader in = reader_of(strip_checksum(header, 0)), rest;
     uint8_t version = reader_u8(&in);
     uint32_t of = reader_u32(&in);
     struct bytes value = reader_blob(&in);
-    if (in.bad || reader_left(&in) || version != HEADER_VERSION || of != group ||
-        !birth_decode(group, value, record, &rest) || record->state != SHARD_LIVE)
+    if (in.bad || reader_remaining(&in) || version != HEADER_VERSION || of != group ||
+        !shard_record_decode(group, value, record, &rest) || record->state != SHARD_LIVE)
         return false;
-    *counts = bytes_of(rest.at, reader_left(&rest));
+    *counts = bytes_of(rest.at, reader_remaining(&rest));
     return true;
 }
 
@@ -86,17 +86,17 @@ struct snapshot_out {
 
 struct snapshot_out *snapshot_out_new(struct shard *s)
 {
-    if (space_flushing(s->space) || shard_unborn(s) || s->state != SHARD_LIVE) return NULL;
+    if (layers_flushing(s->layers) || shard_has_unflushed_child(s) || s->state != SHARD_LIVE) return NULL;
     struct snapshot_out *o = mem_zalloc(sizeof *o);
-    space_source(s->space, &o->io, &o->engine);
+    layers_get_backend(s->layers, &o->io, &o->engine);
     o->position = s->flushed;
     o->chunk_bytes = SNAPSHOT_CHUNK;
     keys_slot(&o->lo, s->slot_lo);
     keys_slot(&o->hi, s->slot_hi);
     buf_u8(&o->header, HEADER_VERSION);
     buf_u32(&o->header, s->group);
-    buf_blob(&o->header, space_record(s->space));
-    seal(&o->header, 0);
+    buf_blob(&o->header, layers_record(s->layers));
+    append_checksum(&o->header, 0);
     if (engine_scan_new(o->engine, NULL, buf_bytes(&o->lo), buf_bytes(&o->hi), &o->iter) ==
         ENGINE_FOUND)
         return o;
@@ -198,7 +198,7 @@ static void out_run(void *ctx)
         buf_append_bytes(&o->after, key);
     }
     if (o->result == ENGINE_ABSENT) o->chunk.data[1] = CHUNK_LAST;
-    seal(&o->chunk, checksum_of(buf_bytes(&o->header)));
+    append_checksum(&o->chunk, checksum_of(buf_bytes(&o->header)));
 }
 
 static void out_done(void *ctx)
@@ -227,7 +227,7 @@ void snapshot_out_next(struct snapshot_out *o,
 
 /* ---- target ---- */
 
-struct gathered {
+struct buffered_chunk {
     struct buf chunk;
     struct bytes pairs; /* in it */
 };
@@ -235,20 +235,20 @@ struct gathered {
 struct snapshot_in {
     struct io *io;
     struct engine *engine;
-    struct space_cache *cache;
+    struct value_cache *cache;
     uint32_t group;
     uint16_t replica;
     uint64_t watermark;
-    size_t gather_bytes;
+    size_t ingest_bytes;
     struct buf header;
     struct shard_record record; /* the header's */
     struct bytes counts;        /* in header */
     struct buf lo, hi, key;     /* key: of the record */
     struct buf after;
-    struct gathered *gathered; /* checked, not ingested yet */
-    uint32_t gathered_count, gathered_capacity;
-    size_t gathered_bytes;
-    bool begun, whole, live;
+    struct buffered_chunk *buffered; /* checked, not ingested yet */
+    uint32_t buffered_count, buffered_capacity;
+    size_t buffered_bytes;
+    bool begun, complete, live;
     /* the call under way */
     struct io_work work;
     bool busy, freed;
@@ -259,18 +259,18 @@ struct snapshot_in {
     void *ctx;
 };
 
-static void gathered_clear(struct snapshot_in *in)
+static void buffered_clear(struct snapshot_in *in)
 {
-    for (uint32_t i = 0; i < in->gathered_count; i++) buf_deinit(&in->gathered[i].chunk);
-    in->gathered_count = 0;
-    in->gathered_bytes = 0;
+    for (uint32_t i = 0; i < in->buffered_count; i++) buf_deinit(&in->buffered[i].chunk);
+    in->buffered_count = 0;
+    in->buffered_bytes = 0;
 }
 
 void snapshot_in_abandon(struct snapshot_in *in)
 {
     if (!in) return;
-    gathered_clear(in);
-    mem_free(in->gathered);
+    buffered_clear(in);
+    mem_free(in->buffered);
     buf_deinit(&in->header);
     buf_deinit(&in->lo);
     buf_deinit(&in->hi);
@@ -290,15 +290,15 @@ void snapshot_in_free(struct snapshot_in *in)
         snapshot_in_abandon(in);
 }
 
-struct bytes snapshot_in_after(const struct snapshot_in *in)
+struct bytes snapshot_in_last_key(const struct snapshot_in *in)
 {
     ASSERT(!in->busy);
     return buf_bytes(&in->after);
 }
 
-bool snapshot_in_whole(const struct snapshot_in *in)
+bool snapshot_in_complete(const struct snapshot_in *in)
 {
-    return in->whole;
+    return in->complete;
 }
 
 static void in_done(void *ctx)
@@ -306,9 +306,9 @@ static void in_done(void *ctx)
     struct snapshot_in *in = ctx;
     bool changed = !in->error && (!in->begun || in->live);
     in->busy = false;
-    if (changed && in->cache) space_cache_forget(in->cache, buf_bytes(&in->lo), buf_bytes(&in->hi));
+    if (changed && in->cache) value_cache_invalidate(in->cache, buf_bytes(&in->lo), buf_bytes(&in->hi));
     if (changed && in->cache && in->old_hi.size)
-        space_cache_forget(in->cache, buf_bytes(&in->old_lo), buf_bytes(&in->old_hi));
+        value_cache_invalidate(in->cache, buf_bytes(&in->old_lo), buf_bytes(&in->old_hi));
     in->begun |= !in->error;
     if (in->freed)
         snapshot_in_abandon(in);
@@ -330,7 +330,7 @@ static void in_start(struct snapshot_in *in, void (*run)(void *ctx),
 /* The gathered pairs in order, then the record. */
 struct pairs {
     struct reader in;
-    const struct gathered *next, *end; /* what follows `in` */
+    const struct buffered_chunk *next, *end; /* what follows `in` */
     struct bytes key, record;          /* record empty: none */
 };
 
@@ -338,8 +338,8 @@ static bool pairs_next(void *ctx, struct bytes *key, struct bytes *value, bool *
 {
     struct pairs *p = ctx;
     *deleted = false;
-    if (reader_left(&p->in) == 0 && p->next < p->end) p->in = reader_of(p->next++->pairs);
-    if (reader_left(&p->in) > 0) {
+    if (reader_remaining(&p->in) == 0 && p->next < p->end) p->in = reader_of(p->next++->pairs);
+    if (reader_remaining(&p->in) > 0) {
         *key = reader_blob(&p->in);
         *value = reader_blob(&p->in);
         ASSERT(!p->in.bad);
@@ -360,7 +360,7 @@ static int own_record(struct snapshot_in *in, struct buf *value, struct shard_re
     struct reader counts;
     enum engine_result result = engine_get(in->engine, buf_bytes(&in->key), true, value);
     if (result == ENGINE_ABSENT) return -ENOENT;
-    if (result != ENGINE_FOUND || !birth_decode(in->group, buf_bytes(value), own, &counts))
+    if (result != ENGINE_FOUND || !shard_record_decode(in->group, buf_bytes(value), own, &counts))
         return -EIO;
     return own->state == SHARD_DEAD || own->replica != in->replica ? -ESTALE : 0;
 }
@@ -374,7 +374,7 @@ static int write_marker(struct snapshot_in *in, const struct shard_record *own)
     marker.slot_hi = in->record.slot_hi;
     marker.applied = in->watermark;
     marker.last_valid = (struct paxos_id){0};
-    birth_encode(&marker, &value);
+    shard_record_encode(&marker, &value);
     struct pairs pairs = {.key = buf_bytes(&in->key), .record = buf_bytes(&value)};
     struct engine_range wipe[2] = {{buf_bytes(&in->old_lo), buf_bytes(&in->old_hi)},
                                    {buf_bytes(&in->lo), buf_bytes(&in->hi)}};
@@ -382,7 +382,7 @@ static int write_marker(struct snapshot_in *in, const struct shard_record *own)
         .next = pairs_next, .ctx = &pairs, .wipe = wipe, .wipe_count = 2};
     if (MUTANT(MUTANT_INSTALL_NO_MARKER)) pairs.record.size = 0;
     if (MUTANT(MUTANT_INSTALL_NO_WIPE)) source.wipe_count = 0;
-    int error = births_check(in->engine, &marker, 1);
+    int error = shard_records_check(in->engine, &marker, 1);
     if (!error) error = engine_ingest(in->engine, &source);
     buf_deinit(&value);
     return error;
@@ -412,9 +412,9 @@ struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
     in->cache = options->cache;
     in->group = options->group;
     in->replica = options->replica;
-    in->whole = options->witness;
+    in->complete = options->witness;
     in->watermark = options->watermark;
-    in->gather_bytes = options->gather_bytes ? options->gather_bytes : SNAPSHOT_GATHER;
+    in->ingest_bytes = options->ingest_bytes ? options->ingest_bytes : SNAPSHOT_INGEST_BYTES;
     buf_append_bytes(&in->header, options->header);
     if (!header_open(in->group, buf_bytes(&in->header), &in->record, &in->counts)) {
         snapshot_in_abandon(in);
@@ -431,10 +431,10 @@ struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
 /* ---- chunks ---- */
 
 /* Keys rise, from behind `after`, within the slots, and are no shorter than any key is. */
-static bool chunk_sound(const struct snapshot_in *in, struct reader r, struct bytes *last)
+static bool chunk_valid(const struct snapshot_in *in, struct reader r, struct bytes *last)
 {
     struct bytes before = buf_bytes(&in->after);
-    while (reader_left(&r) > 0) {
+    while (reader_remaining(&r) > 0) {
         struct bytes key = reader_blob(&r);
         (void)reader_blob(&r);
         if (r.bad || key.size < 3 || bytes_compare(key, buf_bytes(&in->hi)) >= 0 ||
@@ -446,50 +446,50 @@ static bool chunk_sound(const struct snapshot_in *in, struct reader r, struct by
     return !r.bad;
 }
 
-static int ingest_gathered(struct snapshot_in *in, struct bytes record)
+static int ingest_buffered(struct snapshot_in *in, struct bytes record)
 {
-    struct pairs pairs = {.next = in->gathered,
-                          .end = in->gathered + in->gathered_count,
+    struct pairs pairs = {.next = in->buffered,
+                          .end = in->buffered + in->buffered_count,
                           .key = buf_bytes(&in->key),
                           .record = record};
     struct engine_source source = {.next = pairs_next, .ctx = &pairs};
     int error = engine_ingest(in->engine, &source);
-    if (!error) gathered_clear(in);
+    if (!error) buffered_clear(in);
     return error;
 }
 
 /* Keeps the chunk, with the pairs in it; there are some. */
-static void gather(struct snapshot_in *in, struct bytes pairs)
+static void buffer_chunk(struct snapshot_in *in, struct bytes pairs)
 {
-    if (in->gathered_count == in->gathered_capacity) {
-        in->gathered_capacity = in->gathered_capacity ? 2 * in->gathered_capacity : 16;
-        in->gathered = mem_realloc(in->gathered, in->gathered_capacity * sizeof *in->gathered);
+    if (in->buffered_count == in->buffered_capacity) {
+        in->buffered_capacity = in->buffered_capacity ? 2 * in->buffered_capacity : 16;
+        in->buffered = mem_realloc(in->buffered, in->buffered_capacity * sizeof *in->buffered);
     }
-    in->gathered[in->gathered_count++] = (struct gathered){in->chunk, pairs};
-    in->gathered_bytes += pairs.size;
+    in->buffered[in->buffered_count++] = (struct buffered_chunk){in->chunk, pairs};
+    in->buffered_bytes += pairs.size;
     in->chunk = (struct buf){0};
 }
 
-static int chunk_take(struct snapshot_in *in)
+static int chunk_accept(struct snapshot_in *in)
 {
-    struct bytes last, body = unseal(buf_bytes(&in->chunk), checksum_of(buf_bytes(&in->header)));
+    struct bytes last, body = strip_checksum(buf_bytes(&in->chunk), checksum_of(buf_bytes(&in->header)));
     struct reader r = reader_of(body);
     if (body.size == 0) return -EBADMSG;
     uint8_t version = reader_u8(&r), flags = reader_u8(&r);
     struct bytes after = reader_blob(&r);
     if (r.bad || version != CHUNK_VERSION || flags > CHUNK_LAST) return -EBADMSG;
-    if (in->whole || !bytes_equal(after, buf_bytes(&in->after)) || !chunk_sound(in, r, &last))
+    if (in->complete || !bytes_equal(after, buf_bytes(&in->after)) || !chunk_valid(in, r, &last))
         return -EPROTO;
-    if (in->gathered_bytes && in->gathered_bytes + reader_left(&r) > in->gather_bytes) {
-        int error = ingest_gathered(in, (struct bytes){0});
+    if (in->buffered_bytes && in->buffered_bytes + reader_remaining(&r) > in->ingest_bytes) {
+        int error = ingest_buffered(in, (struct bytes){0});
         if (error) return error;
     }
-    if (reader_left(&r) > 0) { /* else `last` is `after` itself */
+    if (reader_remaining(&r) > 0) { /* else `last` is `after` itself */
         buf_clear(&in->after);
         buf_append_bytes(&in->after, last);
-        gather(in, bytes_of(r.at, reader_left(&r)));
+        buffer_chunk(in, bytes_of(r.at, reader_remaining(&r)));
     }
-    in->whole = flags == CHUNK_LAST;
+    in->complete = flags == CHUNK_LAST;
     return 0;
 }
 
@@ -497,7 +497,7 @@ static void chunk_run(void *ctx)
 {
     struct snapshot_in *in = ctx;
     bool sized = in->chunk.size > 0 && in->chunk.size <= SNAPSHOT_CHUNK_MAX;
-    in->error = sized ? chunk_take(in) : -EPROTO;
+    in->error = sized ? chunk_accept(in) : -EPROTO;
 }
 
 void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
@@ -516,7 +516,7 @@ static void finish_run(void *ctx)
     struct snapshot_in *in = ctx;
     struct buf value = {0}, own_value = {0};
     struct shard_record own, record = in->record;
-    in->error = in->whole ? own_record(in, &own_value, &own) : -EPROTO;
+    in->error = in->complete ? own_record(in, &own_value, &own) : -EPROTO;
     if (!in->error) {
         record.replica = in->replica;
         record.installed = record.applied;
@@ -524,9 +524,9 @@ static void finish_run(void *ctx)
             record.config_id = own.config_id;
             record.config = own.config;
         }
-        birth_encode(&record, &value);
+        shard_record_encode(&record, &value);
         buf_append_bytes(&value, in->counts);
-        in->error = ingest_gathered(in, buf_bytes(&value));
+        in->error = ingest_buffered(in, buf_bytes(&value));
         in->live = !in->error;
     }
     buf_deinit(&value), buf_deinit(&own_value);

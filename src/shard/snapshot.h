@@ -24,7 +24,7 @@
 
 #define SNAPSHOT_CHUNK     (960u << 10) /* bytes of a chunk, before the last pair is added */
 #define SNAPSHOT_CHUNK_MAX (64u << 20)  /* what a target takes: a pair may be large */
-#define SNAPSHOT_GATHER    (16u << 20)  /* a target ingests so much at once */
+#define SNAPSHOT_INGEST_BYTES    (16u << 20)  /* a target ingests so much at once */
 
 /* ---- source ---- */
 
@@ -61,14 +61,14 @@ struct snapshot_in;
 struct snapshot_in_options {
     struct io *io;
     struct engine *engine;
-    struct space_cache *cache;
+    struct value_cache *cache;
     uint32_t group;
     uint16_t replica;    /* the id of this replica, which stays */
     bool witness;        /* the header is all that it takes: whole once it has begun */
     struct bytes header; /* copied */
     uint64_t watermark;  /* the acceptor's chosen when the install begins; the marker's position is
                             it,  or what the replica has applied if that is more */
-    size_t gather_bytes; /* ingested at once; 0: SNAPSHOT_GATHER */
+    size_t ingest_bytes; /* ingested at once; 0: SNAPSHOT_GATHER */
     /* The marker is there and the slots are wiped: chunks may come. Or a negative errno, and
      * nothing changed: -ENOENT (no such replica here), -ESTALE (another replica, or
      * INV-SNAPSHOT-2: take a later snapshot), -EEXIST (another group's replica here has some of
@@ -94,8 +94,8 @@ void snapshot_in_chunk(struct snapshot_in *in, struct buf take_chunk,
                        void (*done)(void *ctx, int error), void *ctx);
 /* The last key that is here: where to go on after a connection was lost. Borrowed until the next
  * call; not while one is under way. */
-struct bytes snapshot_in_after(const struct snapshot_in *in);
-bool snapshot_in_whole(const struct snapshot_in *in); /* the last chunk is here */
+struct bytes snapshot_in_last_key(const struct snapshot_in *in);
+bool snapshot_in_complete(const struct snapshot_in *in); /* the last chunk is here */
 /* Brings the rest and the record: 0: the replica is LIVE at the snapshot's position, its shard may
  * be opened. Else as above (-EPROTO: chunks are missing), and it may be called again. */
 void snapshot_in_finish(struct snapshot_in *in, void (*done)(void *ctx, int error), void *ctx);

@@ -45,7 +45,7 @@ void sweep_deinit(struct sweep *w)
 {
     mem_free(w->hint_ms);
     buf_deinit(&w->from);
-    buf_deinit(&w->pending.notices);
+    buf_deinit(&w->pending.messages);
     *w = (struct sweep){0};
 }
 
@@ -61,7 +61,7 @@ void sweep_reset(struct shard *s)
 void sweep_note_put(struct shard *s, struct bytes key)
 {
     if (key.size < KEYS_EXPIRY_HEAD) return;
-    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_DB_DUE) return;
+    if (key.data[2] < KEYS_EXPIRY || key.data[2] > KEYS_DB_EXPIRY) return;
     uint16_t slot = be16_get(key.data);
     lower(hint_of(s, slot), row_ms(key));
     lower(&s->sweep.first_ms, row_ms(key));
@@ -123,7 +123,7 @@ static bool chunk_add_row(void *ctx, struct bytes row, struct bytes value)
     (void)value;
     if (row_ms(row) >= (uint64_t)c->view->now_ms) { /* a key lives through its last millisecond */
         c->next_ms = row_ms(row);
-        if (kind < KEYS_DB_DUE) index_key(&c->to, be16_get(row.data), kind + 1, c->hint_ms);
+        if (kind < KEYS_DB_EXPIRY) index_key(&c->to, be16_get(row.data), kind + 1, c->hint_ms);
         return false;
     }
     if (c->row_count == CHUNK_ROWS || c->rows.size > c->view->effects_max / 8) {
@@ -162,7 +162,7 @@ static void chunk_run(void *ctx, struct view *v)
     c->view = v;
     c->next_ms = UINT64_MAX;
     c->cost_ns = SEEK_NS;
-    keys_kind(&end, be16_get(c->from.data), KEYS_DB_DUE + 1);
+    keys_kind(&end, be16_get(c->from.data), KEYS_DB_EXPIRY + 1);
     (void)view_range(v, c->from, buf_bytes(&end), false, chunk_add_row, c);
     chunk_delete_rows(c, v);
     c->cost_ns += v->work;
@@ -185,9 +185,9 @@ static void chunk_commit(struct shard *s, const struct chunk *c, const struct vi
     struct sweep *w = &s->sweep;
     if (view_wrote(v)) {
         w->pending.position = s->next;
-        w->pending.bytes += v->effects.size + v->notices.size;
+        w->pending.bytes += v->effects.size + v->messages.size;
         w->pending.keys += v->expired;
-        buf_append_bytes(&w->pending.notices, buf_bytes(&v->notices));
+        buf_append_bytes(&w->pending.messages, buf_bytes(&v->messages));
     }
     lower(&w->next_ms, c->next_ms);
     w->within_row = c->within_row;
@@ -206,8 +206,8 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
                       .from = buf_bytes(&w->from),
                       .hint_ms = *hint_of(s, w->slot)};
     struct shard_task task = {.run = chunk_run, .ctx = &c, .block = step->block};
-    uint64_t saw;
-    enum shard_result result = shard_evaluate(s, v, &task, step->now_ms, step->random, &saw);
+    uint64_t pending_position;
+    enum shard_result result = shard_evaluate(s, v, &task, step->now_ms, step->random, &pending_position);
     *spent_ns += c.cost_ns;
     if (result == SHARD_DONE)
         chunk_commit(s, &c, v);
@@ -267,20 +267,20 @@ enum sweep_result sweep_step(struct shard *s, struct view *v, struct sweep_step 
     return result;
 }
 
-void sweep_collect(struct shard *s, struct buf *notices, uint64_t *keys)
+void sweep_collect(struct shard *s, struct buf *messages, uint64_t *keys)
 {
     struct sweep *w = &s->sweep;
     if (s->applied < w->pending.position && !MUTANT(MUTANT_EXPIRED_EARLY)) return;
-    buf_append_bytes(notices, buf_bytes(&w->pending.notices));
+    buf_append_bytes(messages, buf_bytes(&w->pending.messages));
     *keys += w->pending.keys;
-    buf_deinit(&w->pending.notices);
+    buf_deinit(&w->pending.messages);
     w->pending.position = w->pending.bytes = w->pending.keys = 0;
 }
 
 /* ---- prefetching ---- */
 
 struct sweep_prefetch {
-    struct space_pin *pin;
+    struct layers_pin *pin;
     sweep_fn *fn;
     int64_t now_ms;
     size_t effects_max;
@@ -301,7 +301,7 @@ struct sweep_prefetch {
 struct sweep_prefetch *sweep_prefetch_new(struct shard *s, sweep_fn *fn, int64_t now_ms)
 {
     struct sweep_prefetch *p = mem_zalloc(sizeof *p);
-    p->pin = space_pin_new(s->space);
+    p->pin = layers_pin_new(s->layers);
     p->fn = fn;
     p->now_ms = now_ms;
     p->effects_max = s->effects_max;
@@ -335,7 +335,7 @@ static enum view_result prefetch_get(void *ctx, struct bytes key, struct bytes *
     }
     struct buf *copy = &p->values[p->value_count++];
     *copy = (struct buf){0};
-    enum engine_result result = space_pin_fetch(p->pin, key, copy);
+    enum engine_result result = layers_pin_fetch(p->pin, key, copy);
     *value = buf_bytes(copy);
     p->bytes += copy->size;
     return prefetch_result(p, result);
@@ -347,7 +347,7 @@ static enum view_result prefetch_range(void *ctx, struct bytes lo, struct bytes 
 {
     struct sweep_prefetch *p = ctx;
     if (reverse) return VIEW_MISS;
-    return prefetch_result(p, space_pin_fetch_range(p->pin, lo, hi, each, each_ctx));
+    return prefetch_result(p, layers_pin_fetch_range(p->pin, lo, hi, each, each_ctx));
 }
 
 /* Runs the chunk at p->from and moves p->from past it. Returns false if the prefetch must end. */
@@ -382,7 +382,7 @@ bool sweep_prefetch_run(struct sweep_prefetch *p)
 void sweep_prefetch_free(struct sweep_prefetch *p)
 {
     if (!p) return;
-    space_pin_free(p->pin);
+    layers_pin_free(p->pin);
     view_deinit(&p->view);
     buf_deinit(&p->from);
     mem_free(p->values);

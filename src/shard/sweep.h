@@ -30,7 +30,7 @@ struct sweep {
     struct {
         uint64_t position; /* of the last entry that holds these deletions; 0: there are none */
         uint64_t bytes, keys;
-        struct buf notices;
+        struct buf messages;
     } pending; /* deletions that sweep_collect has not returned yet */
 };
 
@@ -62,7 +62,7 @@ enum sweep_result sweep_step(struct shard *s, struct view *v, struct sweep_step 
 uint64_t sweep_due_ms(const struct shard *s);
 /* If all deletions so far are applied, appends their keyspace notifications to `notices` and adds
  * the number of expired keys to `*keys`. Otherwise does nothing. */
-void sweep_collect(struct shard *s, struct buf *notices, uint64_t *keys);
+void sweep_collect(struct shard *s, struct buf *messages, uint64_t *keys);
 
 /* A dry run from the sweep's position. It pins the applied state, so it may outlive the shard but
  * not the engine. `fn` gets a NULL context and may use nothing but its view. */

@@ -14,7 +14,7 @@
 #define INDEX_FROM    8 /* fewer writes are searched one by one */
 #define ROW_NS        300
 #define ROW_BYTES     4096 /* ROW_NS covers a row up to this size */
-#define BYTES_OF_NS   8    /* that are read */
+#define BYTES_PER_NS   8    /* that are read */
 #define WRITE_NS      4    /* for a byte, with all that follows from it in the turn */
 
 void view_init(struct view *v)
@@ -25,8 +25,8 @@ void view_init(struct view *v)
 void view_deinit(struct view *v)
 {
     buf_deinit(&v->effects);
-    buf_deinit(&v->notices);
-    buf_deinit(&v->facts);
+    buf_deinit(&v->messages);
+    buf_deinit(&v->event_facts);
     buf_deinit(&v->miss_lo);
     buf_deinit(&v->miss_hi);
     buf_deinit(&v->locked);
@@ -55,34 +55,34 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     buf_clear(&v->effects);
     v->overwritten = 0;
     v->write_count = v->order_count = 0; /* the index is made anew when it is needed */
-    v->wiped = v->alone = v->missed = v->untouched = false;
+    v->wiped = v->structural = v->missed = v->touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->effects_max = SIZE_MAX;
     v->work = 0;
     v->meters = (struct view_meters){0};
-    v->hits = v->absent = v->expired = 0;
+    v->hits = v->keys_absent = v->expired = 0;
     v->work_max = UINT64_MAX;
     v->reply = NULL;
-    v->reply_lacks = 0;
+    v->reply_shortfall = 0;
     v->memory = 0;
     v->memory_max = SIZE_MAX;
     v->watch = NULL;
     v->locks = NULL;
     v->scripts = NULL;
-    v->ahead = NULL;
-    v->taken = NULL;
-    v->watches_hold = false;
+    v->staged_value = NULL;
+    v->staged_write_set = NULL;
+    v->watches_unchanged = false;
     v->touch = NULL;
     v->containment = NULL;
     v->audience = NULL;
     v->events = 0;
-    v->scripted = v->coordinates = v->interactive = v->locking = v->tells_reads = false;
+    v->scripted = v->at_coordinator = v->interactive = v->locking = v->reports_reads = false;
     v->user = NULL;
-    buf_clear(&v->facts);
-    buf_clear(&v->notices);
+    buf_clear(&v->event_facts);
+    buf_clear(&v->messages);
     v->guesses = 0;
-    v->hold = NULL;
-    v->level = UINT8_MAX;
+    v->freeze = NULL;
+    v->cluster_version = UINT8_MAX;
     v->config = (struct bytes){0};
 }
 
@@ -103,19 +103,19 @@ void view_refuse_locked(struct view *v, struct bytes key, bool writes)
     view_refuse(v, VIEW_LOCKED);
 }
 
-static bool is_foreign(const struct view *v, struct bytes key)
+static bool is_outside_group(const struct view *v, struct bytes key)
 {
     uint16_t slot = key.size >= 2 ? be16_get(key.data) : UINT16_MAX;
-    if (MUTANT(MUTANT_SLOTS_BEYOND)) return false;
+    if (MUTANT(MUTANT_SERVE_SPLIT_OFF_SLOTS)) return false;
     return slot < v->slot_lo || slot >= v->slot_hi;
 }
 
 static bool may_write(struct view *v, struct bytes key, size_t value_size)
 {
-    ASSERT(!v->alone);
+    ASSERT(!v->structural);
     v->dbs_written |= 1ull << v->db;
-    if (is_foreign(v, key))
-        view_refuse(v, VIEW_FOREIGN);
+    if (is_outside_group(v, key))
+        view_refuse(v, VIEW_CROSS_GROUP);
     else if (v->effects.size - v->overwritten + key.size + value_size > v->effects_max ||
              v->effects.size / EFFECTS_SPARE > v->effects_max)
         view_refuse(v, VIEW_EFFECTS_TOO_LARGE);
@@ -126,7 +126,7 @@ static bool may_write(struct view *v, struct bytes key, size_t value_size)
 
 static bool may_read(struct view *v, struct bytes key)
 {
-    if (is_foreign(v, key)) view_refuse(v, VIEW_FOREIGN);
+    if (is_outside_group(v, key)) view_refuse(v, VIEW_CROSS_GROUP);
     return !v->refused;
 }
 
@@ -134,15 +134,15 @@ static bool may_read(struct view *v, struct bytes key)
 static bool may_read_range(struct view *v, struct bytes lo, struct bytes hi)
 {
     uint16_t end = hi.size >= 2 ? be16_get(hi.data) : UINT16_MAX;
-    if (is_foreign(v, lo) || end > v->slot_hi || (end == v->slot_hi && hi.size > 2))
-        view_refuse(v, VIEW_FOREIGN);
+    if (is_outside_group(v, lo) || end > v->slot_hi || (end == v->slot_hi && hi.size > 2))
+        view_refuse(v, VIEW_CROSS_GROUP);
     return !v->refused;
 }
 
 bool view_work(struct view *v, uint64_t ns)
 {
     v->work = ns < UINT64_MAX - v->work ? v->work + ns : UINT64_MAX;
-    if (v->work > v->work_max) view_refuse(v, VIEW_LONG);
+    if (v->work > v->work_max) view_refuse(v, VIEW_LONG_RUNNING);
     return !v->missed;
 }
 
@@ -153,11 +153,11 @@ bool view_glob(struct view *v, struct bytes pattern, struct bytes text, bool noc
     return matches;
 }
 
-bool view_reply_takes(struct view *v, const struct buf *out, size_t size)
+bool view_reply_reserve(struct view *v, const struct buf *out, size_t size)
 {
     if (out == v->reply && out->size + size > v->reply_max && !v->missed) {
         view_refuse(v, VIEW_REPLY_TOO_LARGE);
-        v->reply_lacks = size;
+        v->reply_shortfall = size;
     }
     return !v->missed;
 }
@@ -168,9 +168,9 @@ bool view_allocates(struct view *v, size_t size)
     if (MUTANT(MUTANT_MEMORY_UNCHECKED)) return !v->missed;
     /* After a missed row a command may compute meaningless sizes, and it runs again anyway. After a
      * key that is not locked yet it goes on to announce more keys, and that must end too. */
-    if (v->memory > v->memory_max && (!v->missed || v->untouched)) {
+    if (v->memory > v->memory_max && (!v->missed || v->touch_denied)) {
         view_refuse(v, VIEW_MEMORY);
-        v->untouched = false;
+        v->touch_denied = false;
     }
     return !v->missed;
 }
@@ -181,15 +181,15 @@ bool view_reply_grows(struct view *v, const struct buf *out, size_t size)
     size_t end = MUTANT(MUTANT_REPLY_UNCHECKED) ? 0 : out->size + size;
     if (end <= VIEW_REPLY_SLACK || end <= v->reply_max) return true;
     if (!v->missed) view_refuse(v, VIEW_REPLY_TOO_LARGE);
-    v->reply_lacks += size;
+    v->reply_shortfall += size;
     return false;
 }
 
 /* Asked before each value that is read, since what is read is what makes replies grow, and takes
  * time. */
-static bool enough(struct view *v, size_t size)
+static bool charge_read(struct view *v, size_t size)
 {
-    (void)view_work(v, ROW_NS + size / BYTES_OF_NS);
+    (void)view_work(v, ROW_NS + size / BYTES_PER_NS);
     if (v->reply && v->reply->size > v->reply_max) view_refuse(v, VIEW_REPLY_TOO_LARGE);
     return v->refused;
 }
@@ -206,20 +206,20 @@ static struct bytes write_value(const struct view *v, const struct view_write *w
 
 bool view_touch(struct view *v, struct bytes key, bool writes)
 {
-    if (v->missed && !v->untouched) return false;
+    if (v->missed && !v->touch_denied) return false;
     struct assert_scope *scope = assert_suspend();
     bool allowed = !v->touch || v->touch(v->touch_ctx, v, key, writes);
     assert_resume(scope);
     if (allowed) return !v->missed;
     v->missed = true;
-    v->untouched = !v->refused;
+    v->touch_denied = !v->refused;
     return false;
 }
 
-bool view_coordinates(struct view *v)
+bool view_require_coordinator(struct view *v)
 {
-    if (!v->coordinates) view_refuse(v, VIEW_FOREIGN);
-    return v->coordinates;
+    if (!v->at_coordinator) view_refuse(v, VIEW_CROSS_GROUP);
+    return v->at_coordinator;
 }
 
 /* ---- finding one's own writes ---- */
@@ -280,7 +280,7 @@ static void write_add(struct view *v, const struct view_write *w)
 
 /* Makes room for one more effect; slices of our own effects (a value read back, a key of another
  * write) are moved along. */
-static void effects_room(struct view *v, struct bytes *key, struct bytes *value)
+static void effects_reserve(struct view *v, struct bytes *key, struct bytes *value)
 {
     const uint8_t *was = v->effects.data;
     size_t had = v->effects.size;
@@ -291,16 +291,16 @@ static void effects_room(struct view *v, struct bytes *key, struct bytes *value)
         value->data = v->effects.data + (value->data - was);
 }
 
-void view_expect(struct view *v, size_t bytes)
+void view_reserve_effects(struct view *v, size_t bytes)
 {
-    if (bytes > v->work_max / WRITE_NS && !v->missed) view_refuse(v, VIEW_LONG);
+    if (bytes > v->work_max / WRITE_NS && !v->missed) view_refuse(v, VIEW_LONG_RUNNING);
     if (bytes <= v->effects_max && !v->refused) (void)buf_reserve(&v->effects, bytes);
 }
 
 void view_put(struct view *v, struct bytes key, struct bytes value)
 {
     if (!may_write(v, key, value.size)) return;
-    effects_room(v, &key, &value);
+    effects_reserve(v, &key, &value);
     effects_put(&v->effects, key, value);
     ASSERT(v->effects.size <= UINT32_MAX);
 
@@ -314,7 +314,7 @@ void view_del(struct view *v, struct bytes key)
 {
     struct bytes none = {0};
     if (!may_write(v, key, 0)) return;
-    effects_room(v, &key, &none);
+    effects_reserve(v, &key, &none);
     effects_del(&v->effects, key);
     ASSERT(v->effects.size <= UINT32_MAX);
 
@@ -333,11 +333,11 @@ void view_split(struct view *v, uint32_t group, uint16_t at)
     if (v->missed) return;
     ASSERT(v->effects.size == 0);
     if (at <= v->slot_lo || at >= v->slot_hi) {
-        view_refuse(v, VIEW_FOREIGN);
+        view_refuse(v, VIEW_CROSS_GROUP);
         return;
     }
     effects_split(&v->effects, group, at, v->config);
-    v->alone = true;
+    v->structural = true;
 }
 
 void view_seal(struct view *v, bool on)
@@ -345,27 +345,27 @@ void view_seal(struct view *v, bool on)
     if (v->missed) return;
     ASSERT(v->effects.size == 0);
     effects_seal(&v->effects, on);
-    v->alone = true;
+    v->structural = true;
 }
 
 void view_merge(struct view *v, uint32_t group, uint64_t sealed)
 {
     if (v->missed) return;
     ASSERT(v->effects.size == 0);
-    effects_merge(&v->effects, group, sealed, v->level >= EFFECT_MERGE_DENSE_LEVEL);
-    v->alone = true;
+    effects_merge(&v->effects, group, sealed, v->cluster_version >= EFFECT_MERGE_DENSE_VERSION);
+    v->structural = true;
 }
 
-void view_snap(struct view *v, uint64_t cut, uint64_t ttl_ms)
+void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms)
 {
     if (v->missed) return;
-    ASSERT(!v->alone);
-    effects_snap(&v->effects, cut, ttl_ms);
+    ASSERT(!v->structural);
+    effects_db_snapshot(&v->effects, snapshot_id, ttl_ms);
 }
 
 void view_count(struct view *v, uint16_t slot, int64_t delta)
 {
-    ASSERT(!v->alone);
+    ASSERT(!v->structural);
     v->dbs_written |= 1ull << v->db;
     effects_count(&v->effects, slot, v->db, delta);
 }
@@ -374,7 +374,7 @@ void view_count(struct view *v, uint16_t slot, int64_t delta)
  * (shard/key_counts.h). The last database is the least likely to have a WATCH that it could disturb. */
 void view_prevent_wipe(struct view *v, uint16_t slot)
 {
-    ASSERT(!v->alone);
+    ASSERT(!v->structural);
     effects_count(&v->effects, slot, KEYS_DATABASES - 1, 0);
 }
 
@@ -388,7 +388,7 @@ bool view_has_written(const struct view *v, struct bytes key)
     return write_find(v, key);
 }
 
-void view_repeat(struct view *v, struct bytes from, struct bytes to)
+void view_copy_writes(struct view *v, struct bytes from, struct bytes to)
 {
     ASSERT(from.size == to.size);
     for (uint32_t i = 0, count = v->write_count; i < count; i++) {
@@ -404,7 +404,7 @@ void view_repeat(struct view *v, struct bytes from, struct bytes to)
 
 /* ---- undoing ---- */
 
-static void write_again(struct view *v, const struct effect *e)
+static void write_reindex(struct view *v, const struct effect *e)
 {
     struct view_write w = {.key_at = (uint32_t)(e->key.data - v->effects.data),
                            .key_size = (uint32_t)e->key.size,
@@ -420,17 +420,17 @@ void view_rewind(struct view *v, struct view_mark to)
 {
     size_t effects = to.effects;
     struct effect e;
-    ASSERT(effects <= v->effects.size && !v->wiped && !v->alone);
-    v->missed = v->untouched = false;
+    ASSERT(effects <= v->effects.size && !v->wiped && !v->structural);
+    v->missed = v->touch_denied = false;
     v->refused = VIEW_ALLOWED;
-    v->notices.size = to.notices;
+    v->messages.size = to.messages;
     v->expired = to.expired;
     if (effects == v->effects.size) return;
     v->effects.size = effects;
     v->overwritten = 0;
     v->write_count = v->order_count = 0;
     struct reader r = reader_of(buf_bytes(&v->effects));
-    while (effects_next(&r, &e) == 1) write_again(v, &e);
+    while (effects_next(&r, &e) == 1) write_reindex(v, &e);
 }
 
 bool view_is_last(const struct view *v, const struct effect *e)
@@ -454,7 +454,7 @@ void view_compact(struct view *v)
     v->overwritten = 0;
     v->write_count = v->order_count = 0;
     r = reader_of(buf_bytes(&v->effects));
-    while (effects_next(&r, &e) == 1) write_again(v, &e);
+    while (effects_next(&r, &e) == 1) write_reindex(v, &e);
 }
 
 /* ---- reading ---- */
@@ -484,7 +484,7 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
 {
     const struct view_write *w = write_find(v, key);
     *value = (struct bytes){0};
-    if (v->missed || enough(v, 0) || !may_read(v, key)) return VIEW_MISS;
+    if (v->missed || charge_read(v, 0) || !may_read(v, key)) return VIEW_MISS;
     if (w) {
         if (w->deleted) return VIEW_ABSENT;
         *value = write_value(v, w);
@@ -496,7 +496,7 @@ enum view_result view_get(struct view *v, struct bytes key, struct bytes *value)
     assert_resume(scope);
     if (r == VIEW_MISS) return view_miss(v, key, (struct bytes){0}, false);
     /* Without this, a walk over long elements would stay on the event loop and hold them all. */
-    if (r == VIEW_FOUND && value->size > ROW_BYTES && !view_work(v, value->size / BYTES_OF_NS)) {
+    if (r == VIEW_FOUND && value->size > ROW_BYTES && !view_work(v, value->size / BYTES_PER_NS)) {
         *value = (struct bytes){0};
         return VIEW_MISS;
     }
@@ -544,7 +544,7 @@ static bool merge_own(struct merge *m, const struct view_write *w)
     m->at += m->reverse ? -1 : 1;
     if (w->deleted) return true;
     m->stopped =
-        enough(m->v, w->value_size) || !m->each(m->ctx, write_key(m->v, w), write_value(m->v, w));
+        charge_read(m->v, w->value_size) || !m->each(m->ctx, write_key(m->v, w), write_value(m->v, w));
     return !m->stopped;
 }
 
@@ -558,7 +558,7 @@ static bool merge_source(void *ctx, struct bytes key, struct bytes value)
         if (m->reverse ? c < 0 : c > 0) break;
         if (!merge_own(m, w)) return false;
     }
-    m->stopped = enough(m->v, value.size) || !m->each(m->ctx, key, value);
+    m->stopped = charge_read(m->v, value.size) || !m->each(m->ctx, key, value);
     return !m->stopped;
 }
 
@@ -646,7 +646,7 @@ static void rows_of_kind(struct view *v, uint8_t kind, struct buf *rows)
 void view_wipe(struct view *v)
 {
     struct buf rows = {0};
-    ASSERT(!v->alone);
+    ASSERT(!v->structural);
     if (v->slot_lo == 0) {
         rows_of_kind(v, KEYS_SYSTEM, &rows);
         rows_of_kind(v, KEYS_SCRIPT, &rows);
@@ -657,7 +657,7 @@ void view_wipe(struct view *v)
         v->wiped = true;
     }
     struct reader r = reader_of(buf_bytes(&rows));
-    while (!v->missed && reader_left(&r) > 0) {
+    while (!v->missed && reader_remaining(&r) > 0) {
         struct bytes key = reader_blob(&r), value = reader_blob(&r);
         view_put(v, key, value);
     }

@@ -37,17 +37,17 @@ enum view_refusal {
     VIEW_ALLOWED,
     VIEW_EFFECTS_TOO_LARGE,
     VIEW_REPLY_TOO_LARGE,
-    VIEW_ANSWER_TOO_LARGE,   /* to be kept for a token (redis/command/idempotency.h) */
+    VIEW_STORED_REPLY_TOO_LARGE,   /* to be kept for a token (redis/command/idempotency.h) */
     VIEW_PATTERN_TOO_COSTLY, /* view_meters.glob is exhausted */
     VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns is beyond its limit */
-    VIEW_FOREIGN,            /* a key outside [slot_lo, slot_hi), read or written */
-    VIEW_LATER,  /* set by the shard: a split or its like is under way; again once it is applied */
+    VIEW_CROSS_GROUP,            /* a key outside [slot_lo, slot_hi), read or written */
+    VIEW_RETRY_LATER,  /* set by the shard: a split or its like is under way; again once it is applied */
     VIEW_SEALED, /* set by the shard: the group is about to be taken over by its left neighbour */
-    VIEW_LONG,   /* it works for longer than work_max */
+    VIEW_LONG_RUNNING,   /* it works for longer than work_max */
     VIEW_LOCKED, /* set by the runner: a transaction has a key that was touched; once it is free */
     VIEW_NO_RUN_IDS, /* a collection needs a run id that the cluster's level does not allow */
     VIEW_NO_OBJIDS,  /* the group has used all object ids */
-    VIEW_WAITS,  /* there is nothing for it yet: once one of its keys is written (redis/command/blocking.h) */
+    VIEW_BLOCKS,  /* there is nothing for it yet: once one of its keys is written (redis/command/blocking.h) */
     VIEW_MEMORY, /* the command needs more working memory than memory_max */
     VIEW_INTERNAL_ERROR, /* a command failed an assertion; discard the view (redis/command/contain.h) */
 };
@@ -55,8 +55,8 @@ enum view_refusal {
 struct view;
 struct effect;        /* shard/effects.h */
 struct script_runner; /* redis/command/script.h */
-struct content_ahead; /* redis/encoding/string_value.h */
-struct made_ahead;    /* redis/internal/write_set.h */
+struct staged_string; /* redis/encoding/string_value.h */
+struct write_set_staging;    /* redis/internal/write_set.h */
 struct containment;   /* redis/command/contain.h */
 
 typedef bool view_each(void *ctx, struct bytes key, struct bytes value);
@@ -72,7 +72,7 @@ struct view_source {
 };
 
 /* A key that a script came to. False: it may not be used in this evaluation. */
-typedef bool view_toucher(void *ctx, struct view *v, struct bytes key, bool writes);
+typedef bool view_touch_fn(void *ctx, struct view *v, struct bytes key, bool writes);
 
 struct view_write { /* offsets into effects */
     uint32_t key_at, key_size, value_at, value_size;
@@ -104,35 +104,35 @@ struct view {
     /* The runner's, for WATCH and EXEC, for transactions over groups and cuts; NULL after
      * view_begin. */
     struct watch *watch;
-    struct locks *locks;
-    struct cut_hold *hold; /* of this leader, for a cut (txn/freeze.h) */
+    struct lock_table *locks;
+    struct freeze *freeze; /* of this leader, for a cut (txn/freeze.h) */
     uint32_t group;
-    uint8_t level;           /* of the cluster (ring/ring.h); after view_begin, any */
+    uint8_t cluster_version;           /* of the cluster (ring/ring.h); after view_begin, any */
     uint64_t leadership;     /* this leader's, and no other's */
     const struct buf *reply; /* watched while the command reads: refused beyond reply_max bytes. */
     size_t reply_max;        /* NULL after view_begin: not watched */
-    size_t reply_lacks;      /* bytes that were refused by view_reply_takes or view_reply_grows */
+    size_t reply_shortfall;      /* bytes that were refused by view_reply_takes or view_reply_grows */
     size_t memory, memory_max; /* bytes of working memory; view_begin sets no bound (SIZE_MAX) */
     struct script_runner *scripts; /* the runner's, for EVAL and its like; NULL after view_begin */
-    struct content_ahead *ahead; /* what of the command is written already; NULL after view_begin */
-    const struct made_ahead *taken; /* the same of effects that were made elsewhere */
-    uint32_t hits, absent, expired; /* keys that were found, not found, deleted as expired */
+    struct staged_string *staged_value; /* what of the command is written already; NULL after view_begin */
+    const struct write_set_staging *staged_write_set; /* the same of effects that were made elsewhere */
+    uint32_t hits, keys_absent, expired; /* keys that were found, not found, deleted as expired */
     uint64_t work, work_max;        /* ns, or so, that it has taken; and may (view_begin: any) */
     struct view_meters meters;      /* zero after view_begin */
-    view_toucher *touch;            /* the runner's; NULL after view_begin: any key will do */
+    view_touch_fn *touch;            /* the runner's; NULL after view_begin: any key will do */
     void *touch_ctx;
     struct containment *containment; /* NULL after view_begin: all assertions are fatal */
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
-    struct buf notices;              /* what is published once this is done (redis/command/message.h) */
+    struct buf messages;              /* what is published once this is done (redis/command/message.h) */
     const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */
-    bool tells_reads;                /* scripts do, by notices */
+    bool reports_reads;                /* scripts do, by notices */
     bool interactive;                /* its commands come one by one: BEGIN */
     bool locking;                    /* it is a transaction's LOCK, at a leader */
-    bool coordinates;                /* its source is what groups have handed to a transaction */
-    bool watches_hold;               /* what an EXEC watches was found unchanged */
+    bool at_coordinator;                /* its source is what groups have handed to a transaction */
+    bool watches_unchanged;               /* what an EXEC watches was found unchanged */
     bool scripted;                   /* a script calls the command */
     uint16_t events;  /* of keys, that are among them (redis/command/notify.h); 0 after view_begin */
-    struct buf facts; /* ... of the command that runs */
+    struct buf event_facts; /* ... of the command that runs */
     uint32_t guesses; /* set by `touch` as it says no: so many more keys it would take on a guess */
 
     struct buf
@@ -145,10 +145,10 @@ struct view {
     uint32_t *order;      /* writes sorted by key, made when a range is read */
     uint32_t order_count; /* how many of the writes `order` covers */
     bool wiped;           /* view_wipe was called: the source is hidden */
-    bool alone;           /* view_split or its like was called: nothing else may be written */
+    bool structural;           /* view_split or its like was called: nothing else may be written */
 
     bool missed, miss_reverse;
-    bool untouched;              /* missed, because of a key that was announced */
+    bool touch_denied;              /* missed, because of a key that was announced */
     uint8_t refused;             /* enum view_refusal */
     struct buf miss_lo, miss_hi; /* what to fetch: one key (miss_hi empty), or a range */
     struct buf locked; /* VIEW_LOCKED by view_refuse_locked: the lock item that the command needs */
@@ -169,7 +169,7 @@ bool view_work(struct view *v, uint64_t ns);
 /* As glob_metered, with the view's meter. Refuses the view when that is exhausted. */
 bool view_glob(struct view *v, struct bytes pattern, struct bytes text, bool nocase);
 /* As view_work, before it appends so many bytes at once to `out`, which may be the reply. */
-bool view_reply_takes(struct view *v, const struct buf *out, size_t size);
+bool view_reply_reserve(struct view *v, const struct buf *out, size_t size);
 /* The same before so many things are gathered and sorted. */
 static inline bool view_sorts(struct view *v, uint64_t count)
 {
@@ -189,7 +189,7 @@ static inline void view_frees(struct view *v, size_t size)
 #define VIEW_REPLY_SLACK (64u << 10)
 bool view_reply_grows(struct view *v, const struct buf *out, size_t size);
 /* Who may answer in parts should do so now. */
-static inline bool view_is_spent(const struct view *v)
+static inline bool view_should_yield(const struct view *v)
 {
     return v->work > v->work_max / 2;
 }
@@ -203,12 +203,12 @@ enum view_result view_range(struct view *v, struct bytes lo, struct bytes hi, bo
 void view_miss_all(struct view *v, struct bytes lo, struct bytes hi);
 
 struct view_mark {
-    size_t effects, notices; /* bytes of each */
+    size_t effects, messages; /* bytes of each */
     uint32_t expired;
 };
 static inline struct view_mark view_mark(const struct view *v)
 {
-    return (struct view_mark){v->effects.size, v->notices.size, v->expired};
+    return (struct view_mark){v->effects.size, v->messages.size, v->expired};
 }
 /* Undoes what was written and published since, and that anything missed or
  * was refused. Only for what puts, deletes, trashes and counts. */
@@ -225,14 +225,14 @@ void view_compact(struct view *v);
 bool view_touch(struct view *v, struct bytes key, bool writes);
 
 /* What follows needs a transaction over groups. False: this is none, and refused to become one. */
-bool view_coordinates(struct view *v);
+bool view_require_coordinator(struct view *v);
 bool view_has_written(const struct view *v, struct bytes key);
 /* Does again below the prefix `to` what it has put and deleted below `from`, which is as long. */
-void view_repeat(struct view *v, struct bytes from, struct bytes to);
+void view_copy_writes(struct view *v, struct bytes from, struct bytes to);
 
 void view_put(struct view *v, struct bytes key, struct bytes value);
 /* Who is about to write so many bytes by many calls says so before. */
-void view_expect(struct view *v, size_t bytes);
+void view_reserve_effects(struct view *v, size_t bytes);
 void view_del(struct view *v, struct bytes key);
 /* All keys with this prefix are garbage, unreachable from now on (the elements of a collection that
  * was deleted). */
@@ -251,7 +251,7 @@ void view_seal(struct view *v, bool on);
 void view_merge(struct view *v, uint32_t group, uint64_t sealed);
 /* Each replica keeps the state behind this entry for a cut, for ttl_ms; 0: it lets go of what
  * it keeps for it. */
-void view_snap(struct view *v, uint64_t cut, uint64_t ttl_ms);
+void view_db_snapshot(struct view *v, uint64_t snapshot_id, uint64_t ttl_ms);
 /* The number of the database's live keys in `slot` changed by delta (created +1, deleted -1). 0
  * says just that the database is written to. */
 void view_count(struct view *v, uint16_t slot, int64_t delta);

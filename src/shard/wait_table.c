@@ -4,167 +4,167 @@
 #include "base/list.h"
 #include "base/mem.h"
 
-struct row {          /* of one key and class */
-    struct row *next; /* of the same key */
+struct wait_queue {          /* of one key and class */
+    struct wait_queue *next; /* of the same key */
     uint64_t key, class;
-    struct list places;
+    struct list entries;
 };
 
-struct place {
+struct queue_entry {
     struct list link;
-    struct row *row;
+    struct wait_queue *queue;
     struct waiter *waiter;
 };
 
 struct waiter {
     uint64_t since;
-    void *who;
+    void *owner;
     bool woken;
-    uint32_t places;
-    struct place place[];
+    uint32_t entry_count;
+    struct queue_entry entry[];
 };
 
 /* ---- rows ---- */
 
-static struct row *row_at(struct waits *w, uint64_t key, uint64_t class)
+static struct wait_queue *queue_get_or_add(struct wait_table *w, uint64_t key, uint64_t class)
 {
-    struct row *first = map_get(&w->rows, key), *row = first;
-    while (row && row->class != class) row = row->next;
-    if (row) return row;
-    row = mem_zalloc(sizeof *row);
-    *row = (struct row){.next = first, .key = key, .class = class};
-    list_init(&row->places);
-    map_put(&w->rows, key, row);
-    return row;
+    struct wait_queue *first = map_get(&w->queues, key), *queue = first;
+    while (queue && queue->class != class) queue = queue->next;
+    if (queue) return queue;
+    queue = mem_zalloc(sizeof *queue);
+    *queue = (struct wait_queue){.next = first, .key = key, .class = class};
+    list_init(&queue->entries);
+    map_put(&w->queues, key, queue);
+    return queue;
 }
 
-static void row_end(struct waits *w, struct row *row)
+static void queue_remove(struct wait_table *w, struct wait_queue *queue)
 {
-    struct row *first = map_get(&w->rows, row->key), **at = &first;
-    while (*at != row) at = &(*at)->next;
-    *at = row->next;
+    struct wait_queue *first = map_get(&w->queues, queue->key), **at = &first;
+    while (*at != queue) at = &(*at)->next;
+    *at = queue->next;
     if (first)
-        map_put(&w->rows, row->key, first);
+        map_put(&w->queues, queue->key, first);
     else
-        (void)map_remove(&w->rows, row->key);
-    mem_free(row);
+        (void)map_remove(&w->queues, queue->key);
+    mem_free(queue);
 }
 
-static struct place *place_of(struct list *link)
+static struct queue_entry *entry_of(struct list *link)
 {
-    return LIST_OF(link, struct place, link);
+    return LIST_OF(link, struct queue_entry, link);
 }
 
 /* Most come last; who comes again was mostly the first. */
-static void stand(struct row *row, struct place *p)
+static void enqueue(struct wait_queue *queue, struct queue_entry *p)
 {
-    struct list *head = &row->places, *before = head->prev;
+    struct list *head = &queue->entries, *before = head->prev;
     uint64_t since = p->waiter->since;
-    if (!list_empty(head) && since < place_of(head->next)->waiter->since)
+    if (!list_empty(head) && since < entry_of(head->next)->waiter->since)
         before = head;
     else
-        while (before != head && place_of(before)->waiter->since > since) before = before->prev;
+        while (before != head && entry_of(before)->waiter->since > since) before = before->prev;
     list_push_front(before, &p->link);
-    p->row = row;
+    p->queue = queue;
 }
 
 /* ---- waiters ---- */
 
-struct waiter *waits_add(struct waits *w, void *who, uint64_t since, const struct waits_item *item,
+struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since, const struct waits_item *item,
                          uint32_t items)
 {
-    struct waiter *x = mem_zalloc(sizeof *x + items * sizeof x->place[0]);
+    struct waiter *x = mem_zalloc(sizeof *x + items * sizeof x->entry[0]);
     x->since = since;
-    x->who = who;
-    x->places = items;
+    x->owner = owner;
+    x->entry_count = items;
     for (uint32_t i = 0; i < items; i++) {
-        x->place[i].waiter = x;
-        stand(row_at(w, hash64(item[i].key, 0), item[i].class), &x->place[i]);
+        x->entry[i].waiter = x;
+        enqueue(queue_get_or_add(w, hash64(item[i].key, 0), item[i].class), &x->entry[i]);
     }
     w->count++;
     return x;
 }
 
-void waits_drop(struct waits *w, struct waiter *x)
+void waits_drop(struct wait_table *w, struct waiter *x)
 {
     ASSERT(w->count > 0);
-    for (uint32_t i = 0; i < x->places; i++) {
-        struct row *row = x->place[i].row;
-        list_remove(&x->place[i].link);
-        if (list_empty(&row->places)) row_end(w, row);
+    for (uint32_t i = 0; i < x->entry_count; i++) {
+        struct wait_queue *queue = x->entry[i].queue;
+        list_remove(&x->entry[i].link);
+        if (list_empty(&queue->entries)) queue_remove(w, queue);
     }
     mem_free(x);
-    if (--w->count == 0) map_deinit(&w->rows);
+    if (--w->count == 0) map_deinit(&w->queues);
 }
 
 /* ---- waking ----
  *
  * Those to be woken are named first: who is woken changes the rows. */
 
-static void name_one(struct buf *named, struct waiter *x)
+static void collect_waiter(struct buf *collected, struct waiter *x)
 {
     if (x->woken) return;
     x->woken = true;
-    buf_append(named, &x, sizeof x);
+    buf_append(collected, &x, sizeof x);
 }
 
-static void name_row(struct buf *named, const struct row *row, bool all)
+static void collect_queue(struct buf *collected, const struct wait_queue *queue, bool all)
 {
-    for (struct list *l = row->places.next; l != &row->places; l = l->next) {
-        name_one(named, place_of(l)->waiter);
-        if (!all && row->class) return;
+    for (struct list *l = queue->entries.next; l != &queue->entries; l = l->next) {
+        collect_waiter(collected, entry_of(l)->waiter);
+        if (!all && queue->class) return;
     }
 }
 
-static void wake_named(struct buf *named, waits_wake *wake, void *ctx)
+static void wake_collected(struct buf *collected, waits_wake *wake, void *ctx)
 {
-    for (size_t at = 0; at < named->size; at += sizeof(struct waiter *)) {
+    for (size_t at = 0; at < collected->size; at += sizeof(struct waiter *)) {
         struct waiter *x;
-        memcpy(&x, named->data + at, sizeof x);
+        memcpy(&x, collected->data + at, sizeof x);
         x->woken = false;
-        wake(ctx, x->who);
+        wake(ctx, x->owner);
     }
-    buf_deinit(named);
+    buf_deinit(collected);
 }
 
-void waits_written(struct waits *w, struct bytes key, waits_wake *wake, void *ctx)
+void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx)
 {
-    struct buf named = {0};
-    for (const struct row *row = map_get(&w->rows, hash64(key, 0)); row; row = row->next)
-        name_row(&named, row, false);
-    wake_named(&named, wake, ctx);
+    struct buf collected = {0};
+    for (const struct wait_queue *queue = map_get(&w->queues, hash64(key, 0)); queue; queue = queue->next)
+        collect_queue(&collected, queue, false);
+    wake_collected(&collected, wake, ctx);
 }
 
-void waits_written_all(struct waits *w, waits_wake *wake, void *ctx)
+void waits_written_all(struct wait_table *w, waits_wake *wake, void *ctx)
 {
-    struct buf named = {0};
+    struct buf collected = {0};
     size_t at = 0;
     uint64_t key;
     void *first;
-    while (map_next(&w->rows, &at, &key, &first))
-        for (const struct row *row = first; row; row = row->next) name_row(&named, row, true);
-    wake_named(&named, wake, ctx);
+    while (map_next(&w->queues, &at, &key, &first))
+        for (const struct wait_queue *queue = first; queue; queue = queue->next) collect_queue(&collected, queue, true);
+    wake_collected(&collected, wake, ctx);
 }
 
 /* ---- for tests ---- */
 
-static void check_row(const struct row *row, uint64_t key)
+static void check_queue(const struct wait_queue *queue, uint64_t key)
 {
     uint64_t since = 0;
-    ASSERT(row->key == key && !list_empty(&row->places));
-    for (struct list *l = row->places.next; l != &row->places; l = l->next) {
-        const struct place *p = place_of(l);
-        ASSERT(p->row == row && p->waiter->since >= since);
+    ASSERT(queue->key == key && !list_empty(&queue->entries));
+    for (struct list *l = queue->entries.next; l != &queue->entries; l = l->next) {
+        const struct queue_entry *p = entry_of(l);
+        ASSERT(p->queue == queue && p->waiter->since >= since);
         since = p->waiter->since;
     }
 }
 
-void waits_check(const struct waits *w)
+void waits_check(const struct wait_table *w)
 {
     size_t at = 0;
     uint64_t key;
     void *first;
-    ASSERT((w->count == 0) == (w->rows.count == 0));
-    while (map_next(&w->rows, &at, &key, &first))
-        for (const struct row *row = first; row; row = row->next) check_row(row, key);
+    ASSERT((w->count == 0) == (w->queues.count == 0));
+    while (map_next(&w->queues, &at, &key, &first))
+        for (const struct wait_queue *queue = first; queue; queue = queue->next) check_queue(queue, key);
 }

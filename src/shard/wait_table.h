@@ -11,8 +11,8 @@
 #include "base/buf.h"
 #include "base/map.h"
 
-struct waits {       /* {0} is empty */
-    struct map rows; /* by a hash of the key */
+struct wait_table {       /* {0} is empty */
+    struct map queues; /* by a hash of the key */
     uint32_t count;  /* waiters */
 };
 
@@ -24,16 +24,16 @@ struct waits_item {
 };
 
 /* since: when it began to wait, by the caller's clock. It is there until it is dropped. */
-struct waiter *waits_add(struct waits *w, void *who, uint64_t since, const struct waits_item *item,
+struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since, const struct waits_item *item,
                          uint32_t items);
-void waits_drop(struct waits *w, struct waiter *x);
+void waits_drop(struct wait_table *w, struct waiter *x);
 
 /* Calls wake for each that is to be woken, which drops that one, or leaves it where it stands, and
  * does nothing else to w. */
-typedef void waits_wake(void *ctx, void *who);
-void waits_written(struct waits *w, struct bytes key, waits_wake *wake, void *ctx);
-void waits_written_all(struct waits *w, waits_wake *wake, void *ctx);
+typedef void waits_wake(void *ctx, void *owner);
+void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx);
+void waits_written_all(struct wait_table *w, waits_wake *wake, void *ctx);
 
-void waits_check(const struct waits *w); /* asserts what must hold */
+void waits_check(const struct wait_table *w); /* asserts what must hold */
 
 #endif

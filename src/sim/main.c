@@ -17,7 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define JOBS_MAX     64
+#define WORKERS_MAX     64
 #define SEED_SECONDS 600 /* a seed that takes longer has hung */
 
 #ifdef SYNOD_MUTANTS
@@ -43,7 +43,7 @@ static void seed_run(const struct settings *s, uint64_t seed, struct sim_result 
     struct sim_result again;
     sim_run(&o, &again);
     if (again.hash == r->hash && again.class == r->class && again.events == r->events) return;
-    r->class = SIM_RANDOM;
+    r->class = SIM_NONDETERMINISM;
     snprintf(r->why, sizeof r->why,
              "the same seed made two runs: %016llx of %llu events, %016llx of %llu events",
              (unsigned long long)r->hash, (unsigned long long)r->events,
@@ -60,7 +60,7 @@ static void failure_print(const struct settings *s, uint64_t seed, const struct 
     if (s->mode) printf(" --mode %s", sim_mode_names[s->mode]);
     if (s->drift) printf(" --drift %llu", (unsigned long long)s->drift);
     if (s->mutant) printf(" --mutant %s", s->mutant);
-    if (r->class == SIM_RANDOM) printf(" --twice");
+    if (r->class == SIM_NONDETERMINISM) printf(" --twice");
     printf("\n");
     (void)fflush(stdout);
 }
@@ -112,13 +112,13 @@ static void total_print(const struct total *t, double seconds)
 
 /* ---- many seeds ---- */
 
-struct job {
+struct worker {
     pid_t pid; /* 0: none */
     int fd;
     uint64_t next; /* the seed that it is at */
 };
 
-static void job_body(const struct settings *s, uint64_t seed, uint64_t end, uint64_t stride, int fd)
+static void worker_main(const struct settings *s, uint64_t seed, uint64_t end, uint64_t stride, int fd)
 {
     for (; seed < end; seed += stride) {
         struct sim_result r;
@@ -129,7 +129,7 @@ static void job_body(const struct settings *s, uint64_t seed, uint64_t end, uint
     }
 }
 
-static bool job_start(const struct settings *s, struct job *j, uint64_t end, uint64_t stride)
+static bool worker_start(const struct settings *s, struct worker *j, uint64_t end, uint64_t stride)
 {
     int fds[2];
     (void)fflush(stdout);
@@ -138,7 +138,7 @@ static bool job_start(const struct settings *s, struct job *j, uint64_t end, uin
     if (j->pid < 0) return false;
     if (j->pid == 0) {
         close(fds[0]);
-        job_body(s, j->next, end, stride, fds[1]);
+        worker_main(s, j->next, end, stride, fds[1]);
         (void)fflush(stdout);
         _exit(0);
     }
@@ -148,7 +148,7 @@ static bool job_start(const struct settings *s, struct job *j, uint64_t end, uin
 }
 
 /* Reads one whole result; false: the job ended. */
-static bool job_read(struct job *j, struct sim_result *r)
+static bool worker_read(struct worker *j, struct sim_result *r)
 {
     size_t have = 0;
     while (have < sizeof *r) {
@@ -161,7 +161,7 @@ static bool job_read(struct job *j, struct sim_result *r)
 }
 
 /* The job ended at seed j->next: killed by an assertion, or done. */
-static bool job_ended(struct job *j, uint64_t end, struct sim_result *r)
+static bool worker_ended(struct worker *j, uint64_t end, struct sim_result *r)
 {
     int status = 0;
     close(j->fd);
@@ -196,29 +196,29 @@ static void progress(const struct settings *s, const struct total *t, double *la
 /* Runs seeds [s->seed, end). */
 static void seeds_run(const struct settings *s, uint64_t end, double deadline, struct total *t)
 {
-    struct job jobs[JOBS_MAX];
+    struct worker workers[WORKERS_MAX];
     uint64_t stride = s->jobs;
     double last = seconds_now();
     bool stop = false;
     for (uint64_t i = 0; i < stride; i++) {
-        jobs[i] = (struct job){.next = s->seed + i};
-        if (jobs[i].next < end && !job_start(s, &jobs[i], end, stride)) return;
+        workers[i] = (struct worker){.next = s->seed + i};
+        if (workers[i].next < end && !worker_start(s, &workers[i], end, stride)) return;
     }
     for (;;) {
-        struct pollfd fds[JOBS_MAX];
+        struct pollfd fds[WORKERS_MAX];
         nfds_t count = 0;
         for (uint64_t i = 0; i < stride; i++)
-            if (jobs[i].pid) fds[count++] = (struct pollfd){.fd = jobs[i].fd, .events = POLLIN};
+            if (workers[i].pid) fds[count++] = (struct pollfd){.fd = workers[i].fd, .events = POLLIN};
         if (count == 0) break;
         if (poll(fds, count, 1000) < 0 && errno != EINTR) break;
         nfds_t at = 0;
         for (uint64_t i = 0; i < stride; i++) {
-            struct job *j = &jobs[i];
+            struct worker *j = &workers[i];
             struct sim_result r;
             if (!j->pid || !fds[at++].revents) continue;
             bool again = false;
-            if (!job_read(j, &r)) {
-                if (!job_ended(j, end, &r)) continue;
+            if (!worker_read(j, &r)) {
+                if (!worker_ended(j, end, &r)) continue;
                 again = j->next + stride < end && !stop;
             }
             total_add(t, &r);
@@ -227,16 +227,16 @@ static void seeds_run(const struct settings *s, uint64_t end, double deadline, s
                 stop = stop || s->first;
             }
             j->next += stride;
-            if (again && !job_start(s, j, end, stride)) stop = true;
+            if (again && !worker_start(s, j, end, stride)) stop = true;
         }
         progress(s, t, &last);
         if (stop || (deadline > 0 && seconds_now() > deadline)) break;
     }
     for (uint64_t i = 0; i < stride; i++) {
-        if (!jobs[i].pid) continue;
-        kill(jobs[i].pid, SIGKILL);
-        close(jobs[i].fd);
-        while (waitpid(jobs[i].pid, NULL, 0) < 0 && errno == EINTR) continue;
+        if (!workers[i].pid) continue;
+        kill(workers[i].pid, SIGKILL);
+        close(workers[i].fd);
+        while (waitpid(workers[i].pid, NULL, 0) < 0 && errno == EINTR) continue;
     }
 }
 
@@ -274,7 +274,7 @@ static int run_many(const struct settings *s)
 {
     struct total t = {0};
     double start = seconds_now();
-    uint64_t end = s->soak_hours ? UINT64_MAX - JOBS_MAX : s->seed + s->seeds;
+    uint64_t end = s->soak_hours ? UINT64_MAX - WORKERS_MAX : s->seed + s->seeds;
     seeds_run(s, end, s->soak_hours ? start + 3600.0 * (double)s->soak_hours : 0, &t);
     if (!s->quiet)
         total_print(&t, seconds_now() - start);
@@ -302,7 +302,7 @@ int cmd_sim(int argc, char **argv)
         {"first", OPTION_FLAG, &s.first, 0, 0, NULL, NULL, "stop at the first failure", NULL},
         {"mutant", OPTION_TEXT, &s.mutant, 0, 0, NULL, "NUMBER",
          "plant this bug (builds with SYNOD_MUTANTS; base/mutant.h)", NULL},
-        {"jobs", OPTION_NUMBER, &s.jobs, 1, JOBS_MAX, NULL, "N", "processes (2)", NULL},
+        {"jobs", OPTION_NUMBER, &s.jobs, 1, WORKERS_MAX, NULL, "N", "processes (2)", NULL},
         {"soak-hours", OPTION_NUMBER, &s.soak_hours, 1, 10000, NULL, "H", "go on for so long",
          NULL},
         {"verbose", OPTION_FLAG, &s.verbose, 0, 0, NULL, NULL,

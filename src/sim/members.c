@@ -10,8 +10,8 @@ void member_fatal(void *ctx, const char *why)
 {
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
-    snprintf(m->last_words, sizeof m->last_words, "%s", why);
-    world_say(m->s->w, m->host, "fatal: %s", why);
+    snprintf(m->exit_message, sizeof m->exit_message, "%s", why);
+    world_log(m->s->w, m->host, "fatal: %s", why);
     world_die(m->s->w, m->host);
 }
 
@@ -20,26 +20,26 @@ static void on_applied(void *ctx, uint32_t group, const struct paxos_entry *entr
 {
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
-    agree_applied(m, group, entry, valid, effects_hash);
+    agreement_on_applied(m, group, entry, valid, effects_hash);
 }
 
-static void on_replica(void *ctx, enum node_replica_event what, uint32_t group, uint16_t replica,
+static void on_replica(void *ctx, enum node_replica_event event, uint32_t group, uint16_t replica,
                        uint64_t position, struct paxos_id last_valid)
 {
     struct member *m = ctx;
     if (world_dead(m->s->w, m->host)) return;
-    agree_replica(m, what, group, replica, position, last_valid);
+    agreement_on_replica_event(m, event, group, replica, position, last_valid);
 }
 
 /* ---- lives ---- */
 
-static void member_bury(struct member *m, enum world_death how)
+static void member_reap(struct member *m, enum world_death how)
 {
     struct sim *s = m->s;
-    member_configs(m);
+    member_refresh_configs(m);
     if (m->node) node_free(m->node);
     m->node = NULL;
-    shim_close(m);
+    faulty_engine_close(m);
     world_reap(s->w, m->host, how);
     m->state = MEMBER_DOWN;
 }
@@ -48,18 +48,18 @@ void member_kill(struct member *m, enum world_death how)
 {
     ASSERT(m->state == MEMBER_UP);
     world_die(m->s->w, m->host);
-    member_bury(m, how);
+    member_reap(m, how);
 }
 
 /* Who is of no cluster yet asks any other; in the end, one that can help. */
-static void join_through(struct member *m)
+static void choose_join_address(struct member *m)
 {
     struct sim *s = m->s;
     uint32_t from = (uint32_t)prng_below(&s->random, s->nodes);
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *to = &s->member[(from + i) % s->nodes];
-        bool helps = to->state == MEMBER_UP && to->id && !to->away && !to->damaged;
-        bool may = to != m && (s->calm ? helps : to->state != MEMBER_IDLE);
+        bool helps = to->state == MEMBER_UP && to->id && !to->isolated && !to->damaged;
+        bool may = to != m && (s->faults_ended ? helps : to->state != MEMBER_IDLE);
         if (may || (to != m && !m->join[0])) snprintf(m->join, sizeof m->join, "%s", to->peer);
         if (may) return;
     }
@@ -70,49 +70,49 @@ bool member_start(struct member *m)
     struct sim *s = m->s;
     char error[200] = "";
     ASSERT(m->state == MEMBER_DOWN);
-    m->lives++;
-    m->stopping = m->cut = false;
+    m->start_count++;
+    m->stopping = m->killed_in_write = false;
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++)
-        m->seat[g].replica = m->seat[g].seen = 0, m->seat[g].row_epoch = 0;
-    m->last_words[0] = 0;
-    shim_open(m);
+        m->observed[g].replica = m->observed[g].seen_replica = 0, m->observed[g].row_epoch = 0;
+    m->exit_message[0] = 0;
+    faulty_engine_open(m);
     m->config.trace = world_trace(s->w, m->host);
-    if (m->config.join && !m->id) join_through(m);
+    if (m->config.join && !m->id) choose_join_address(m);
     world_boot(s->w, m->host);
     world_enter(s->w, m->host);
-    world_say(s->w, m->host, "starts, life %u", m->lives);
+    world_log(s->w, m->host, "starts, life %u", m->start_count);
     SIM_COUNT(s, starts);
     m->node = node_new(world_io(s->w, m->host), &m->config, error, sizeof error);
     bool dead = world_dead(s->w, m->host);
     world_leave(s->w, m->host);
-    world_note(s->w, 'S', m->host, m->node != NULL);
+    world_hash_event(s->w, 'S', m->host, m->node != NULL);
     if (m->node && !dead) {
         m->state = MEMBER_UP;
         return true;
     }
-    m->cut = dead && m->last_words[0] == 0;
-    if (error[0]) snprintf(m->last_words, sizeof m->last_words, "%s", error);
-    world_say(s->w, m->host, "does not start: %s", m->last_words);
+    m->killed_in_write = dead && m->exit_message[0] == 0;
+    if (error[0]) snprintf(m->exit_message, sizeof m->exit_message, "%s", error);
+    world_log(s->w, m->host, "does not start: %s", m->exit_message);
     world_die(s->w, m->host);
-    member_bury(m, WORLD_EXIT);
+    member_reap(m, WORLD_EXIT);
     return false;
 }
 
-static bool says(const struct member *m, const char *text)
+static bool exit_message_has(const struct member *m, const char *text)
 {
-    return strstr(m->last_words, text) != NULL;
+    return strstr(m->exit_message, text) != NULL;
 }
 
 /* It was removed, or not let in, and said so. */
-static bool ends_rightly(struct member *m)
+static bool exit_is_expected(struct member *m)
 {
     struct sim *s = m->s;
-    if (says(m, "was removed from the cluster") && m->id && (s->removed_ids >> m->id & 1)) {
+    if (exit_message_has(m, "was removed from the cluster") && m->id && (s->removed_ids >> m->id & 1)) {
         SIM_COUNT(s, removed);
         m->state = MEMBER_IDLE;
         return true;
     }
-    if (!m->id && m->config.join && says(m, "does not let this node join")) {
+    if (!m->id && m->config.join && exit_message_has(m, "does not let this node join")) {
         SIM_COUNT(s, join_refused);
         return true;
     }
@@ -123,11 +123,11 @@ void member_died(void *ctx, uint32_t host)
 {
     struct sim *s = ctx;
     struct member *m = &s->member[host];
-    m->cut = m->last_words[0] == 0; /* nobody called fatal: the world ended it */
-    member_bury(m, WORLD_EXIT);
-    if (!m->excused && !m->damaged && !m->cut && !ends_rightly(m))
-        sim_fail(s, SIM_ENDED, "node %u ended itself without cause: %s", host + 1, m->last_words);
-    if (m->state == MEMBER_DOWN) nemesis_node_down(s->nemesis, m);
+    m->killed_in_write = m->exit_message[0] == 0; /* nobody called fatal: the world ended it */
+    member_reap(m, WORLD_EXIT);
+    if (!m->may_exit && !m->damaged && !m->killed_in_write && !exit_is_expected(m))
+        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u ended itself without cause: %s", host + 1, m->exit_message);
+    if (m->state == MEMBER_DOWN) nemesis_on_node_exit(s->nemesis, m);
 }
 
 void member_format(struct member *m)
@@ -138,8 +138,8 @@ void member_format(struct member *m)
     world_format(s->w, m->host);
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_new();
-    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->seat[g].buried = 0;
-    m->rotten = false;
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].dropped_id_max = 0;
+    m->store_corrupt = false;
 }
 
 void member_wipe(struct member *m)
@@ -147,11 +147,11 @@ void member_wipe(struct member *m)
     member_format(m);
     m->id = 0;
     m->damaged = m->behind = false;
-    m->config.found = NULL;
+    m->config.initial_cluster = NULL;
     m->config.groups = m->config.replicas = 0;
     m->config.join = m->join;
     m->state = MEMBER_DOWN;
-    world_say(m->s->w, m->host, "has an empty disk, and is to join");
+    world_log(m->s->w, m->host, "has an empty disk, and is to join");
 }
 
 /* ---- a disk that goes back in time ---- */
@@ -159,8 +159,8 @@ void member_wipe(struct member *m)
 struct disk_copy {
     struct world_copy *files;
     struct engine_mem_disk *engine;
-    uint32_t lives;
-    uint16_t id, buried[SIM_GROUPS_MAX];
+    uint32_t start_count;
+    uint16_t id, dropped_id_max[SIM_GROUPS_MAX];
 };
 
 static void copy_free(struct member *m)
@@ -172,47 +172,47 @@ static void copy_free(struct member *m)
     m->copy = NULL;
 }
 
-void member_copy(struct member *m)
+void member_save_disk(struct member *m)
 {
     copy_free(m);
     m->copy = mem_zalloc(sizeof *m->copy);
     m->copy->files = world_copy_disk(m->s->w, m->host);
     m->copy->engine = engine_mem_disk_copy(m->disk);
-    m->copy->lives = m->lives;
+    m->copy->start_count = m->start_count;
     m->copy->id = m->id;
-    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->copy->buried[g] = m->seat[g].buried;
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->copy->dropped_id_max[g] = m->observed[g].dropped_id_max;
 }
 
-bool member_may_go_back(struct member *m)
+bool member_may_roll_back(struct member *m)
 {
     const struct sim *s = m->s;
-    if (!m->copy || m->copy->lives == m->lives || m->copy->id != m->id || m->state != MEMBER_UP)
+    if (!m->copy || m->copy->start_count == m->start_count || m->copy->id != m->id || m->state != MEMBER_UP)
         return false;
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *o = &s->member[i];
-        bool there = o != m && o->id && !(s->lost_ids >> o->id & 1) && o->state != MEMBER_IDLE;
-        if (there && (o->state != MEMBER_UP || !node_knows_life(o->node, m->node))) return false;
+        bool present = o != m && o->id && !(s->lost_ids >> o->id & 1) && o->state != MEMBER_IDLE;
+        if (present && (o->state != MEMBER_UP || !node_knows_incarnation(o->node, m->node))) return false;
     }
     return true;
 }
 
-void member_set_back(struct member *m)
+void member_roll_back_disk(struct member *m)
 {
     ASSERT(m->state == MEMBER_DOWN && m->copy);
     m->s->lost_ids |= 1ull << m->id;
     m->damaged = true;
-    world_put_back(m->s->w, m->host, m->copy->files);
+    world_restore_disk(m->s->w, m->host, m->copy->files);
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_copy(m->copy->engine);
-    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->seat[g].buried = m->copy->buried[g];
-    world_say(m->s->w, m->host, "its disk is as it was in life %u", m->copy->lives);
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].dropped_id_max = m->copy->dropped_id_max[g];
+    world_log(m->s->w, m->host, "its disk is as it was in life %u", m->copy->start_count);
 }
 
 void members_init(struct sim *s)
 {
     size_t at = 0;
-    for (uint32_t i = 0; i < s->founders; i++)
-        at += (size_t)snprintf(s->found + at, sizeof s->found - at, "%s10.0.0.%u:17000",
+    for (uint32_t i = 0; i < s->initial_nodes; i++)
+        at += (size_t)snprintf(s->initial_cluster + at, sizeof s->initial_cluster - at, "%s10.0.0.%u:17000",
                                i ? "," : "", i + 1);
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct member *m = &s->member[i];
@@ -222,15 +222,15 @@ void members_init(struct sim *s)
         snprintf(m->peer, sizeof m->peer, "10.0.0.%u:17000", i + 1);
         m->config.listen = m->listen;
         m->config.peer = m->peer;
-        m->config.found = s->founders > 1 ? s->found : NULL;
-        m->config.groups = s->founded_groups;
+        m->config.initial_cluster = s->initial_nodes > 1 ? s->initial_cluster : NULL;
+        m->config.groups = s->initial_groups;
         m->config.backend_name = "sim";
         m->config.fatal = member_fatal;
-        m->config.applied = on_applied;
-        m->config.replica = on_replica;
+        m->config.on_applied = on_applied;
+        m->config.on_replica_event = on_replica;
         m->config.ctx = m;
-        if (i >= s->founders) m->state = MEMBER_IDLE;
-        m->config.witness = s->witness && i == s->founders;
+        if (i >= s->initial_nodes) m->state = MEMBER_IDLE;
+        m->config.witness = s->witness && i == s->initial_nodes;
     }
 }
 
@@ -243,7 +243,7 @@ void members_deinit(struct sim *s)
     }
 }
 
-uint32_t members_up(const struct sim *s)
+uint32_t members_count_up(const struct sim *s)
 {
     uint32_t n = 0;
     for (uint32_t i = 0; i < s->nodes; i++) n += s->member[i].state == MEMBER_UP;
@@ -252,7 +252,7 @@ uint32_t members_up(const struct sim *s)
 
 /* ---- what may be seen from outside ---- */
 
-static void look_serving(struct sim *s, const struct member *m, uint32_t g, paxos_ballot ballot)
+static void observe_serving(struct sim *s, const struct member *m, uint32_t g, paxos_ballot ballot)
 {
     if (ballot == s->serving[g] && s->serving_host[g] != m->host)
         sim_fail(s, SIM_AGREEMENT, "group %u is served by nodes %u and %u at one ballot %" PRIx64,
@@ -261,25 +261,25 @@ static void look_serving(struct sim *s, const struct member *m, uint32_t g, paxo
     s->serving[g] = ballot;
     s->serving_host[g] = m->host;
     SIM_COUNT(s, elections);
-    world_say(s->w, m->host, "serves group %u at ballot %" PRIx64, g, ballot);
+    world_log(s->w, m->host, "serves group %u at ballot %" PRIx64, g, ballot);
 }
 
-static void look_config(struct sim *s, struct member *m, uint32_t g,
+static void observe_config(struct sim *s, struct member *m, uint32_t g,
                         const struct node_group_view *v)
 {
-    struct seat *seat = &m->seat[g];
-    bool first = !seat->config.count, kept = !v->installing && v->flushed >= v->config_position;
-    if (first || (kept && seat->durable_position != v->config_position)) {
-        seat->durable = v->config;
-        seat->durable_position = v->config_position;
+    struct replica_observation *observed = &m->observed[g];
+    bool first = !observed->config.count, kept = !v->installing && v->flushed >= v->config_position;
+    if (first || (kept && observed->durable_position != v->config_position)) {
+        observed->durable = v->config;
+        observed->durable_position = v->config_position;
     }
-    if (seat->config_position == v->config_position && !first) return;
-    if (!agree_configured(&s->agreement, g, v->config_position))
+    if (observed->config_position == v->config_position && !first) return;
+    if (!agreement_is_config_position(&s->agreement, g, v->config_position))
         sim_fail(s, SIM_AGREEMENT,
                  "node %u group %u: a configuration of position %" PRIu64 " came never into force",
                  m->host + 1, g, v->config_position);
-    seat->config = v->config;
-    seat->config_position = v->config_position;
+    observed->config = v->config;
+    observed->config_position = v->config_position;
     for (int i = 0; i < v->config.count; i++) {
         if (v->config.member[i].role == PAXOS_LEARNER) SIM_COUNT(s, learners);
         if (v->config.member[i].role == PAXOS_WITNESS) SIM_COUNT(s, witness_votes);
@@ -289,63 +289,63 @@ static void look_config(struct sim *s, struct member *m, uint32_t g,
 }
 
 /* What the member knows of its groups' members, for the fault budget: as new as can be. */
-void member_configs(struct member *m)
+void member_refresh_configs(struct member *m)
 {
     struct node_group_view v;
     uint32_t groups = m->node ? node_group_count(m->node) : 0;
     if (m->node && node_id(m->node)) m->id = node_id(m->node);
     for (uint32_t g = 0; g < groups && g < SIM_GROUPS_MAX; g++)
-        if (m->s->agreement.chain[g].known && node_group(m->node, g, &v))
-            look_config(m->s, m, g, &v);
+        if (m->s->agreement.log[g].known && node_group(m->node, g, &v))
+            observe_config(m->s, m, g, &v);
 }
 
-static void look_back(struct sim *s, struct member *m, uint32_t g, const struct node_group_view *v)
+static void check_monotonic(struct sim *s, struct member *m, uint32_t g, const struct node_group_view *v)
 {
-    struct seat *seat = &m->seat[g];
-    if (seat->seen != v->replica) seat->chosen = seat->promised = seat->flushed = 0;
-    seat->seen = v->replica;
-    if (v->chosen < seat->chosen || v->promised < seat->promised ||
-        (!v->installing && v->flushed < seat->flushed))
+    struct replica_observation *observed = &m->observed[g];
+    if (observed->seen_replica != v->replica) observed->chosen = observed->promised = observed->flushed = 0;
+    observed->seen_replica = v->replica;
+    if (v->chosen < observed->chosen || v->promised < observed->promised ||
+        (!v->installing && v->flushed < observed->flushed))
         sim_fail(s, SIM_AGREEMENT,
                  "node %u group %u went back: chosen %" PRIu64 " -> %" PRIu64 ", promised %" PRIx64
                  " -> %" PRIx64 ", flushed %" PRIu64 " -> %" PRIu64,
-                 m->host + 1, g, seat->chosen, v->chosen, seat->promised, v->promised,
-                 seat->flushed, v->flushed);
-    s->result->cover.flushes += seat->chosen && v->flushed > seat->flushed;
-    seat->chosen = v->chosen;
-    seat->promised = v->promised;
-    seat->installing = v->installing;
-    if (!v->installing) seat->flushed = v->flushed;
+                 m->host + 1, g, observed->chosen, v->chosen, observed->promised, v->promised,
+                 observed->flushed, v->flushed);
+    s->result->cover.flushes += observed->chosen && v->flushed > observed->flushed;
+    observed->chosen = v->chosen;
+    observed->promised = v->promised;
+    observed->installing = v->installing;
+    if (!v->installing) observed->flushed = v->flushed;
 }
 
 /* What a node knows of the map never gives way to what it was before. */
-static void look_row(struct sim *s, struct member *m, uint32_t g)
+static void check_map_epoch(struct sim *s, struct member *m, uint32_t g)
 {
     struct ring_row row;
-    uint64_t was = m->seat[g].row_epoch;
+    uint64_t was = m->observed[g].row_epoch;
     if (!node_ring_row(m->node, RING_ROW_GROUP, g, &row)) return;
-    m->seat[g].row_epoch = row.group.epoch;
+    m->observed[g].row_epoch = row.group.epoch;
     if (row.group.epoch < was)
         sim_fail(s, SIM_AGREEMENT,
                  "node %u: its row of group %u went back from epoch %" PRIu64 " to %" PRIu64,
                  m->host + 1, g, was, row.group.epoch);
 }
 
-static void look_group(struct sim *s, struct member *m, uint32_t g)
+static void observe_group(struct sim *s, struct member *m, uint32_t g)
 {
     struct node_group_view v;
-    look_row(s, m, g);
+    check_map_epoch(s, m, g);
     if (!node_group(m->node, g, &v)) return;
-    if (v.replica != m->seat[g].replica)
+    if (v.replica != m->observed[g].replica)
         sim_fail(s, SIM_AGREEMENT, "node %u group %u has replica %u, and said it were %u",
-                 m->host + 1, g, v.replica, m->seat[g].replica);
-    look_back(s, m, g, &v);
-    look_config(s, m, g, &v);
+                 m->host + 1, g, v.replica, m->observed[g].replica);
+    check_monotonic(s, m, g, &v);
+    observe_config(s, m, g, &v);
     if (!v.installing && (v.flushed > v.applied || v.applied > v.chosen))
         sim_fail(s, SIM_AGREEMENT,
                  "node %u group %u: flushed %" PRIu64 ", applied %" PRIu64 ", chosen %" PRIu64,
                  m->host + 1, g, v.flushed, v.applied, v.chosen);
-    if (v.serving) look_serving(s, m, g, v.promised);
+    if (v.serving) observe_serving(s, m, g, v.promised);
 }
 
 static void print_config(struct buf *out, const struct paxos_config *c)
@@ -365,17 +365,17 @@ void members_print(struct sim *s)
     struct buf config = {0};
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
-        world_say(s->w, i, "state %u, id %u, damaged %u, away %u", m->state, m->id, m->damaged,
-                  m->away);
+        world_log(s->w, i, "state %u, id %u, damaged %u, away %u", m->state, m->id, m->damaged,
+                  m->isolated);
         for (uint32_t g = 0; m->state == MEMBER_UP && g < s->groups; g++) {
             if (!node_group(m->node, g, &v)) continue;
             print_config(&config, &v.config);
-            world_say(s->w, i,
+            world_log(s->w, i,
                       "group %u: replica %u, slots [%u, %u), promised %" PRIx64 ", chosen %" PRIu64
                       ", applied %" PRIu64 ", config %" PRIu64 " (%.*s), leader %u%s%s%s",
                       g, v.replica, v.slot_lo, v.slot_hi, v.promised, v.chosen, v.applied,
                       v.config_position, (int)config.size, (const char *)config.data, v.leader_node,
-                      v.leads ? ", leads" : "", v.serving ? ", serves" : "",
+                      v.is_leader ? ", leads" : "", v.serving ? ", serves" : "",
                       v.installing ? ", installing" : "");
         }
     }
@@ -383,7 +383,7 @@ void members_print(struct sim *s)
 }
 
 /* No slot is of two replicas of a node. */
-static void look_ranges(struct sim *s, const struct member *m)
+static void check_ranges_disjoint(struct sim *s, const struct member *m)
 {
     uint16_t lo[SIM_GROUPS_MAX], hi[SIM_GROUPS_MAX];
     struct node_group_view v;
@@ -401,7 +401,7 @@ static void look_ranges(struct sim *s, const struct member *m)
 }
 
 /* An old leader that does not know yet of the new one: where stale reads would come from. */
-static void look_rivals(struct sim *s)
+static void count_rival_leaders(struct sim *s)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
         uint32_t serving = 0;
@@ -415,7 +415,7 @@ static void look_rivals(struct sim *s)
 }
 
 /* How many groups there are, as far as any node knows. */
-static void look_groups(struct sim *s)
+static void observe_group_count(struct sim *s)
 {
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
@@ -437,20 +437,20 @@ static bool has_caught_up(struct sim *s, const struct member *m)
         const struct member *w = &s->member[i];
         if (!w->config.witness) continue;
         if (w->state != MEMBER_UP || !node_ring_row(w->node, RING_ROW_NODE, m->id, &row) ||
-            row.node.state == RING_NODE_GONE)
+            row.node.state == RING_NODE_DEAD)
             return false;
     }
     for (uint32_t g = 0; g < s->groups; g++)
-        if (node_group(m->node, g, &v) && v.applied != s->agreement.chain[g].last) return false;
+        if (node_group(m->node, g, &v) && v.applied != s->agreement.log[g].last) return false;
     return true;
 }
 
 /* Whom the map has given up is behind until it has caught up. */
-static void look_behind(struct sim *s)
+static void observe_behind(struct sim *s)
 {
     for (uint32_t i = 0; i < s->nodes && s->witness; i++) {
         struct member *m = &s->member[i];
-        if (m->id && s->node_state[m->id] == RING_NODE_GONE)
+        if (m->id && s->node_state[m->id] == RING_NODE_DEAD)
             m->behind = true;
         else if (m->behind && m->state == MEMBER_UP && has_caught_up(s, m))
             m->behind = false;
@@ -458,44 +458,44 @@ static void look_behind(struct sim *s)
 }
 
 /* The states of nodes as the map has them. */
-static void look_states(struct sim *s)
+static void observe_node_states(struct sim *s)
 {
-    struct node *map = members_map(s);
+    struct node *map = members_newest_map(s);
     struct ring_row row;
     for (uint16_t i = 1; map && i <= RING_NODES_MAX; i++) {
         if (!node_ring_row(map, RING_ROW_NODE, i, &row)) continue;
         uint8_t was = s->node_state[i], is = row.node.state;
         s->node_state[i] = is;
         if (was == is) continue;
-        s->result->cover.gone += is == RING_NODE_GONE;
-        s->result->cover.came_back += was == RING_NODE_GONE && is != RING_NODE_REMOVED;
+        s->result->cover.gone += is == RING_NODE_DEAD;
+        s->result->cover.came_back += was == RING_NODE_DEAD && is != RING_NODE_REMOVED;
     }
 }
 
-void members_look(struct sim *s)
+void members_check_invariants(struct sim *s)
 {
-    look_states(s);
-    look_behind(s);
-    look_groups(s);
-    look_rivals(s);
+    observe_node_states(s);
+    observe_behind(s);
+    observe_group_count(s);
+    count_rival_leaders(s);
     for (uint32_t i = 0; i < s->nodes && !s->stop; i++) {
         struct member *m = &s->member[i];
         if (m->state != MEMBER_UP) continue;
         if (!m->id && m->config.join && node_id(m->node)) SIM_COUNT(s, joined);
-        if (node_wants_restart(m->node)) nemesis_node_again(s->nemesis, m);
+        if (node_wants_restart(m->node)) nemesis_graceful_restart(s->nemesis, m);
         m->id = node_id(m->node);
-        m->took_part |= node_takes_part(m->node);
-        for (uint32_t g = 0; g < s->groups; g++) look_group(s, m, g);
-        look_ranges(s, m);
+        m->has_participated |= node_is_active(m->node);
+        for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);
+        check_ranges_disjoint(s, m);
         if (world_write_failed(s->w, i))
-            sim_fail(s, SIM_ENDED, "node %u goes on after a failed write of its log", i + 1);
+            sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u goes on after a failed write of its log", i + 1);
         world_enter(s->w, i);
         node_check(m->node);
         world_leave(s->w, i);
     }
 }
 
-void members_digests(struct sim *s)
+void members_check_digests(struct sim *s)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
         uint64_t position[2], digest[2], keys[2];

@@ -2,21 +2,21 @@
 
 #include "base/assert.h"
 
-struct tree_inner {
-    struct tree_node node;
-    struct tree_node *child[TREE_FAN + 1];
+struct btree_inner {
+    struct btree_node node;
+    struct btree_node *child[BTREE_FANOUT + 1];
 };
 
-static struct tree_inner *inner_of(const struct tree_node *n)
+static struct btree_inner *inner_of(const struct btree_node *n)
 {
     ASSERT(!n->leaf);
-    return (struct tree_inner *)(uintptr_t)n;
+    return (struct btree_inner *)(uintptr_t)n;
 }
 
-static struct tree_leaf *leaf_of(const struct tree_node *n)
+static struct btree_leaf *leaf_of(const struct btree_node *n)
 {
     ASSERT(n->leaf);
-    return (struct tree_leaf *)(uintptr_t)n;
+    return (struct btree_leaf *)(uintptr_t)n;
 }
 
 /* ---- searching within a node ---- */
@@ -33,7 +33,7 @@ static inline uint64_t head_of(struct bytes key, size_t skip)
 }
 
 /* The key against the node's prefix: < 0 before all its keys, > 0 behind all, 0 shares it. */
-static inline int prefix_compare(const struct tree_node *n, struct bytes key)
+static inline int prefix_compare(const struct btree_node *n, struct bytes key)
 {
     if (key.size >= n->shared) return n->shared ? memcmp(key.data, n->prefix, n->shared) : 0;
     int order = key.size ? memcmp(key.data, n->prefix, key.size) : 0;
@@ -41,7 +41,7 @@ static inline int prefix_compare(const struct tree_node *n, struct bytes key)
 }
 
 /* First place whose head is not below h: no branch to mispredict. */
-static inline unsigned head_lower(const struct tree_node *n, uint64_t h)
+static inline unsigned head_lower(const struct btree_node *n, uint64_t h)
 {
     unsigned base = 0, left = n->count;
     while (left > 1) {
@@ -53,7 +53,7 @@ static inline unsigned head_lower(const struct tree_node *n, uint64_t h)
 }
 
 /* First place whose key is >= key; *equal: it is this very key. */
-static unsigned node_find(const struct tree_node *n, struct bytes key, bool *equal)
+static unsigned node_find(const struct btree_node *n, struct bytes key, bool *equal)
 {
     *equal = false;
     int order = prefix_compare(n, key);
@@ -66,7 +66,7 @@ static unsigned node_find(const struct tree_node *n, struct bytes key, bool *equ
     unsigned high = h == UINT64_MAX ? n->count : head_lower(n, h + 1);
     while (low < high) {
         unsigned middle = low + (high - low) / 2;
-        order = bytes_compare(record_key(n->record[middle]), key);
+        order = bytes_compare(btree_record_key(n->record[middle]), key);
         if (order == 0) {
             *equal = true;
             return middle;
@@ -81,18 +81,18 @@ static unsigned node_find(const struct tree_node *n, struct bytes key, bool *equ
 
 /* A search in a cold node would wait for memory several times in a row; asked for together, it
  * comes in one wait. */
-static inline void node_prefetch(const struct tree_node *n)
+static inline void node_prefetch(const struct btree_node *n)
 {
     for (size_t at = 0; at < sizeof *n; at += 64) __builtin_prefetch((const uint8_t *)n + at);
 }
 
 /* Which child of an inner node may hold the key: separators are the least key on their right. */
-static inline struct tree_node *child_for(const struct tree_node *n, struct bytes key, unsigned *at)
+static inline struct btree_node *child_for(const struct btree_node *n, struct bytes key, unsigned *at)
 {
     bool equal;
     *at = node_find(n, key, &equal);
     *at += equal;
-    struct tree_node *child = inner_of(n)->child[*at];
+    struct btree_node *child = inner_of(n)->child[*at];
     node_prefetch(child);
     return child;
 }
@@ -100,33 +100,33 @@ static inline struct tree_node *child_for(const struct tree_node *n, struct byte
 /* ---- changing a node ---- */
 
 /* Sets how much of the prefix is kept apart, and the heads that follow from it. */
-static void node_share(struct tree_node *n, size_t shared)
+static void node_share(struct btree_node *n, size_t shared)
 {
-    if (n->count && shared > 0) memcpy(n->prefix, record_key_at(n->record[0]), shared);
+    if (n->count && shared > 0) memcpy(n->prefix, btree_record_key_at(n->record[0]), shared);
     n->shared = (uint8_t)shared;
-    for (unsigned i = 0; i < n->count; i++) n->head[i] = head_of(record_key(n->record[i]), shared);
+    for (unsigned i = 0; i < n->count; i++) n->head[i] = head_of(btree_record_key(n->record[i]), shared);
 }
 
 static size_t shared_size(struct bytes a, struct bytes b)
 {
     size_t max = a.size < b.size ? a.size : b.size, i = 0;
-    if (max > TREE_PREFIX_MAX) max = TREE_PREFIX_MAX;
+    if (max > BTREE_PREFIX_MAX) max = BTREE_PREFIX_MAX;
     while (i < max && a.data[i] == b.data[i]) i++;
     return i;
 }
 
 /* After a split the keys are closer together and may share more. */
-static void node_reshare(struct tree_node *n)
+static void node_reshare(struct btree_node *n)
 {
     if (n->count < 2) return;
-    size_t shared = shared_size(record_key(n->record[0]), record_key(n->record[n->count - 1]));
+    size_t shared = shared_size(btree_record_key(n->record[0]), btree_record_key(n->record[n->count - 1]));
     if (shared > n->shared) node_share(n, shared);
 }
 
 /* Makes room for the key at `at`; the record is not set yet. */
-static void node_open(struct tree_node *n, unsigned at, struct bytes key)
+static void node_open(struct btree_node *n, unsigned at, struct bytes key)
 {
-    ASSERT(n->count < TREE_FAN && at <= n->count);
+    ASSERT(n->count < BTREE_FANOUT && at <= n->count);
     if (n->count == 0) {
         n->shared = 0;
     } else if (prefix_compare(n, key)) {
@@ -139,7 +139,7 @@ static void node_open(struct tree_node *n, unsigned at, struct bytes key)
     n->count++;
 }
 
-static void node_take_upper(struct tree_node *to, struct tree_node *from, unsigned first)
+static void node_take_upper(struct btree_node *to, struct btree_node *from, unsigned first)
 {
     to->shared = from->shared;
     memcpy(to->prefix, from->prefix, sizeof to->prefix);
@@ -149,9 +149,9 @@ static void node_take_upper(struct tree_node *to, struct tree_node *from, unsign
     from->count = (uint16_t)first;
 }
 
-static struct tree_leaf *leaf_new(struct tree *t)
+static struct btree_leaf *leaf_new(struct btree *t)
 {
-    struct tree_leaf *l = slab_alloc(t->slab, sizeof *l);
+    struct btree_leaf *l = slab_alloc(t->slab, sizeof *l);
     l->node.count = 0;
     l->node.shared = 0;
     l->node.leaf = true;
@@ -159,9 +159,9 @@ static struct tree_leaf *leaf_new(struct tree *t)
     return l;
 }
 
-static struct tree_inner *inner_new(struct tree *t)
+static struct btree_inner *inner_new(struct btree *t)
 {
-    struct tree_inner *n = slab_alloc(t->slab, sizeof *n);
+    struct btree_inner *n = slab_alloc(t->slab, sizeof *n);
     n->node.count = 0;
     n->node.shared = 0;
     n->node.leaf = false;
@@ -169,73 +169,73 @@ static struct tree_inner *inner_new(struct tree *t)
 }
 
 /* The shortest key that is above `left` and not above `right`. */
-static struct record *separator_new(struct tree *t, struct bytes left, struct bytes right)
+static struct btree_record *separator_new(struct btree *t, struct bytes left, struct bytes right)
 {
     size_t size = 0;
     while (size < left.size && left.data[size] == right.data[size]) size++;
     size++;
     ASSERT(size <= right.size);
-    struct record *r = slab_alloc(t->slab, sizeof *r + size);
-    *r = (struct record){.key_size = (uint32_t)size & 0x3fffffff};
-    memcpy(record_key_at(r), right.data, size);
+    struct btree_record *r = slab_alloc(t->slab, sizeof *r + size);
+    *r = (struct btree_record){.key_size = (uint32_t)size & 0x3fffffff};
+    memcpy(btree_record_key_at(r), right.data, size);
     return r;
 }
 
 /* A full leaf becomes two. Keys that come in rising order leave full leaves behind. */
-static struct record *leaf_split(struct tree *t, struct tree_leaf *l, struct bytes key,
-                                 struct tree_node **right)
+static struct btree_record *leaf_split(struct btree *t, struct btree_leaf *l, struct bytes key,
+                                 struct btree_node **right)
 {
     unsigned last = l->node.count - 1u;
-    bool rising = !l->next && bytes_compare(key, record_key(l->node.record[last])) > 0;
-    struct tree_leaf *r = leaf_new(t);
-    node_take_upper(&r->node, &l->node, rising ? last : TREE_FAN / 2);
+    bool appending = !l->next && bytes_compare(key, btree_record_key(l->node.record[last])) > 0;
+    struct btree_leaf *r = leaf_new(t);
+    node_take_upper(&r->node, &l->node, appending ? last : BTREE_FANOUT / 2);
     r->next = l->next;
     r->prev = l;
     if (r->next) r->next->prev = r;
     l->next = r;
     *right = &r->node;
-    struct record *separator = separator_new(t, record_key(l->node.record[l->node.count - 1]),
-                                             record_key(r->node.record[0]));
+    struct btree_record *separator = separator_new(t, btree_record_key(l->node.record[l->node.count - 1]),
+                                             btree_record_key(r->node.record[0]));
     node_reshare(&l->node);
     node_reshare(&r->node);
     return separator;
 }
 
-static struct record *inner_split(struct tree *t, struct tree_inner *l, struct tree_node **right)
+static struct btree_record *inner_split(struct btree *t, struct btree_inner *l, struct btree_node **right)
 {
-    struct tree_inner *r = inner_new(t);
+    struct btree_inner *r = inner_new(t);
     unsigned middle = l->node.count / 2u;
     node_take_upper(&r->node, &l->node, middle + 1);
     memcpy(r->child, l->child + middle + 1, (r->node.count + 1u) * sizeof *r->child);
     l->node.count = (uint16_t)middle;
     *right = &r->node;
-    struct record *separator = l->node.record[middle];
+    struct btree_record *separator = l->node.record[middle];
     node_reshare(&l->node);
     node_reshare(&r->node);
     return separator;
 }
 
 /* Splits child `at` of the inner node p, which has room. */
-static void child_split(struct tree *t, struct tree_inner *p, unsigned at, struct bytes key)
+static void child_split(struct btree *t, struct btree_inner *p, unsigned at, struct bytes key)
 {
-    struct tree_node *child = p->child[at], *right;
-    struct record *separator = child->leaf ? leaf_split(t, leaf_of(child), key, &right)
+    struct btree_node *child = p->child[at], *right;
+    struct btree_record *separator = child->leaf ? leaf_split(t, leaf_of(child), key, &right)
                                            : inner_split(t, inner_of(child), &right);
     memmove(p->child + at + 2, p->child + at + 1, (p->node.count - at) * sizeof *p->child);
-    node_open(&p->node, at, record_key(separator));
+    node_open(&p->node, at, btree_record_key(separator));
     p->node.record[at] = separator;
     p->child[at + 1] = right;
 }
 
-_Static_assert(sizeof(struct tree_leaf) == 1024, "a size class of the slab");
+_Static_assert(sizeof(struct btree_leaf) == 1024, "a size class of the slab");
 
 /* ---- the tree ---- */
 
-const struct tree_leaf *tree_seek(const struct tree *t, struct bytes key, unsigned *at)
+const struct btree_leaf *btree_seek(const struct btree *t, struct bytes key, unsigned *at)
 {
     *at = 0;
     if (!t->root) return NULL;
-    const struct tree_node *n = t->root;
+    const struct btree_node *n = t->root;
     unsigned which;
     while (!n->leaf) n = child_for(n, key, &which);
     bool equal;
@@ -243,10 +243,10 @@ const struct tree_leaf *tree_seek(const struct tree *t, struct bytes key, unsign
     return leaf_of(n);
 }
 
-struct record **tree_find(const struct tree *t, struct bytes key)
+struct btree_record **btree_find(const struct btree *t, struct bytes key)
 {
     if (!t->root) return NULL;
-    struct tree_node *n = t->root;
+    struct btree_node *n = t->root;
     unsigned at;
     while (!n->leaf) n = child_for(n, key, &at);
     bool equal;
@@ -254,27 +254,27 @@ struct record **tree_find(const struct tree *t, struct bytes key)
     return equal ? &n->record[at] : NULL;
 }
 
-static void tree_grow(struct tree *t)
+static void btree_grow(struct btree *t)
 {
     if (!t->root) {
         t->first = leaf_new(t);
         t->root = &t->first->node;
-    } else if (t->root->count == TREE_FAN) {
-        struct tree_inner *root = inner_new(t);
+    } else if (t->root->count == BTREE_FANOUT) {
+        struct btree_inner *root = inner_new(t);
         root->child[0] = t->root;
         t->root = &root->node;
     }
 }
 
-struct record **tree_insert(struct tree *t, struct bytes key)
+struct btree_record **btree_insert(struct btree *t, struct bytes key)
 {
-    tree_grow(t);
-    struct tree_node *n = t->root;
+    btree_grow(t);
+    struct btree_node *n = t->root;
     if (!n->leaf && n->count == 0) child_split(t, inner_of(n), 0, key);
     while (!n->leaf) { /* full nodes are split on the way down, so there is always room above */
         unsigned at;
-        struct tree_node *child = child_for(n, key, &at);
-        if (child->count == TREE_FAN) {
+        struct btree_node *child = child_for(n, key, &at);
+        if (child->count == BTREE_FANOUT) {
             child_split(t, inner_of(n), at, key);
             child = child_for(n, key, &at);
         }
@@ -289,12 +289,12 @@ struct record **tree_insert(struct tree *t, struct bytes key)
     return &n->record[at];
 }
 
-void tree_remove(struct tree *t, struct bytes key)
+void btree_remove(struct btree *t, struct bytes key)
 {
-    struct record **slot = tree_find(t, key);
+    struct btree_record **slot = btree_find(t, key);
     ASSERT(slot);
     unsigned at;
-    struct tree_node *n = (struct tree_node *)(uintptr_t)&tree_seek(t, key, &at)->node;
+    struct btree_node *n = (struct btree_node *)(uintptr_t)&btree_seek(t, key, &at)->node;
     ASSERT(&n->record[at] == slot && t->keys > 0);
     n->count--;
     memmove(n->head + at, n->head + at + 1, (n->count - at) * sizeof *n->head);
@@ -304,13 +304,13 @@ void tree_remove(struct tree *t, struct bytes key)
 
 /* Keys of a node rise, lie in [low, high), begin with its prefix, and have the heads that belong to
  * them. */
-static uint64_t node_check(const struct tree_node *n, const struct bytes *low,
+static uint64_t node_check(const struct btree_node *n, const struct bytes *low,
                            const struct bytes *high, unsigned depth)
 {
-    ASSERT(depth < 32 && n->count <= TREE_FAN && n->shared <= TREE_PREFIX_MAX);
+    ASSERT(depth < 32 && n->count <= BTREE_FANOUT && n->shared <= BTREE_PREFIX_MAX);
     for (unsigned i = 0; i < n->count; i++) {
-        struct bytes key = record_key(n->record[i]);
-        ASSERT(i == 0 || bytes_compare(record_key(n->record[i - 1]), key) < 0);
+        struct bytes key = btree_record_key(n->record[i]);
+        ASSERT(i == 0 || bytes_compare(btree_record_key(n->record[i - 1]), key) < 0);
         ASSERT((!low || bytes_compare(*low, key) <= 0) && (!high || bytes_compare(key, *high) < 0));
         ASSERT(prefix_compare(n, key) == 0 && n->head[i] == head_of(key, n->shared));
     }
@@ -318,21 +318,21 @@ static uint64_t node_check(const struct tree_node *n, const struct bytes *low,
 
     uint64_t keys = 0;
     for (unsigned i = 0; i <= n->count; i++) {
-        struct bytes left = i ? record_key(n->record[i - 1]) : (struct bytes){0};
-        struct bytes right = i < n->count ? record_key(n->record[i]) : (struct bytes){0};
+        struct bytes left = i ? btree_record_key(n->record[i - 1]) : (struct bytes){0};
+        struct bytes right = i < n->count ? btree_record_key(n->record[i]) : (struct bytes){0};
         keys += node_check(inner_of(n)->child[i], i ? &left : low, i < n->count ? &right : high,
                            depth + 1);
     }
     return keys;
 }
 
-void tree_check(const struct tree *t)
+void btree_check(const struct btree *t)
 {
     ASSERT(!t->root == !t->first);
     if (!t->root) return;
     ASSERT(node_check(t->root, NULL, NULL, 0) == t->keys);
     uint64_t keys = 0;
-    for (const struct tree_leaf *l = t->first, *before = NULL; l; before = l, l = l->next) {
+    for (const struct btree_leaf *l = t->first, *before = NULL; l; before = l, l = l->next) {
         ASSERT(l->prev == before);
         keys += l->node.count;
     }

@@ -11,61 +11,61 @@
 #include "base/bytes.h"
 #include "store/slab.h"
 
-#define TREE_FAN        61u /* a leaf is 1 KiB */
-#define TREE_PREFIX_MAX 28u
+#define BTREE_FANOUT        61u /* a leaf is 1 KiB */
+#define BTREE_PREFIX_MAX 28u
 
 /* A version of a key, one block: this head, the older version's address if has_older, the key, the
  * value. */
-struct record {
+struct btree_record {
     uint64_t position;
     uint32_t value_size;
     uint32_t key_size : 30, has_older : 1, deleted : 1;
 };
-_Static_assert(sizeof(struct record) == 16, "the overhead of every key");
+_Static_assert(sizeof(struct btree_record) == 16, "the overhead of every key");
 
-static inline uint8_t *record_key_at(const struct record *r)
+static inline uint8_t *btree_record_key_at(const struct btree_record *r)
 {
     return (uint8_t *)(uintptr_t)(r + 1) + (r->has_older ? sizeof(void *) : 0);
 }
-static inline struct bytes record_key(const struct record *r)
+static inline struct bytes btree_record_key(const struct btree_record *r)
 {
-    return (struct bytes){record_key_at(r), r->key_size};
+    return (struct bytes){btree_record_key_at(r), r->key_size};
 }
-static inline struct bytes record_value(const struct record *r)
+static inline struct bytes btree_record_value(const struct btree_record *r)
 {
-    return (struct bytes){record_key_at(r) + r->key_size, r->value_size};
+    return (struct bytes){btree_record_key_at(r) + r->key_size, r->value_size};
 }
 
-struct tree_node {
+struct btree_node {
     uint16_t count;
     uint8_t leaf, shared; /* bytes of prefix */
-    uint8_t prefix[TREE_PREFIX_MAX];
-    uint64_t head[TREE_FAN];
+    uint8_t prefix[BTREE_PREFIX_MAX];
+    uint64_t head[BTREE_FANOUT];
     /* In an inner node: the least key that may be under child i + 1. */
-    struct record *record[TREE_FAN];
+    struct btree_record *record[BTREE_FANOUT];
 };
 
-struct tree_leaf {
-    struct tree_node node;
-    struct tree_leaf *next, *prev;
+struct btree_leaf {
+    struct btree_node node;
+    struct btree_leaf *next, *prev;
 };
 
-struct tree {
+struct btree {
     struct slab *slab;
-    struct tree_node *root; /* NULL: empty from the start */
-    struct tree_leaf *first;
+    struct btree_node *root; /* NULL: empty from the start */
+    struct btree_leaf *first;
     uint64_t keys;
 };
 
 /* The record with this key, as the slot that holds it; NULL: none. The slot lives until the next
  * insert or remove. */
-struct record **tree_find(const struct tree *t, struct bytes key);
+struct btree_record **btree_find(const struct btree *t, struct bytes key);
 /* As tree_find, but a missing key gets a slot that holds NULL: the caller fills it at once. */
-struct record **tree_insert(struct tree *t, struct bytes key);
-void tree_remove(struct tree *t, struct bytes key);
+struct btree_record **btree_insert(struct btree *t, struct bytes key);
+void btree_remove(struct btree *t, struct bytes key);
 /* The leaf where `key` belongs, and the place in it of the first key >= key (may be one past the
  * leaf's last). NULL: empty. */
-const struct tree_leaf *tree_seek(const struct tree *t, struct bytes key, unsigned *at);
-void tree_check(const struct tree *t);
+const struct btree_leaf *btree_seek(const struct btree *t, struct bytes key, unsigned *at);
+void btree_check(const struct btree *t);
 
 #endif

@@ -14,27 +14,27 @@ enum entry_state {
 struct entry {
     struct entry *next; /* in its bucket */
     struct list link;   /* in the queue, or in limbo */
-    uint64_t hash, ticket;
+    uint64_t hash, reservation;
     uint32_t key_size, value_size;
     uint8_t state;
     bool hit;        /* since it last came to the back of the queue */
     uint8_t bytes[]; /* key, value */
 };
 
-struct space_cache {
+struct value_cache {
     struct entry **bucket; /* NULL until the first entry */
     size_t mask, count;
     struct list queue;
-    struct list limbo; /* evicted or forgotten this turn, perhaps still borrowed */
+    struct list evicted; /* evicted or forgotten this turn, perhaps still borrowed */
     size_t bytes, bytes_max;
-    uint64_t ticket, hits, misses;
+    uint64_t reservation, hits, misses;
 };
 
-struct space_cache *space_cache_new(size_t bytes_max)
+struct value_cache *value_cache_new(size_t bytes_max)
 {
-    struct space_cache *c = mem_zalloc(sizeof *c);
+    struct value_cache *c = mem_zalloc(sizeof *c);
     list_init(&c->queue);
-    list_init(&c->limbo);
+    list_init(&c->evicted);
     c->bytes_max = bytes_max;
     return c;
 }
@@ -45,15 +45,15 @@ static void entries_free(struct list *head)
     while ((link = list_pop(head))) mem_free(LIST_OF(link, struct entry, link));
 }
 
-void space_cache_turn(struct space_cache *c)
+void value_cache_end_iteration(struct value_cache *c)
 {
-    entries_free(&c->limbo);
+    entries_free(&c->evicted);
 }
 
-void space_cache_free(struct space_cache *c)
+void value_cache_free(struct value_cache *c)
 {
     if (!c) return;
-    entries_free(&c->limbo);
+    entries_free(&c->evicted);
     entries_free(&c->queue);
     mem_free(c->bucket);
     mem_free(c);
@@ -90,14 +90,14 @@ static struct entry *entry_new(struct bytes key, struct bytes value, enum entry_
 /* ---- the hash table ---- */
 
 /* Where the pointer to the entry is, or would be put. */
-static struct entry **entry_find(struct space_cache *c, struct bytes key, uint64_t hash)
+static struct entry **entry_find(struct value_cache *c, struct bytes key, uint64_t hash)
 {
     struct entry **at = &c->bucket[hash & c->mask];
     while (*at && ((*at)->hash != hash || !bytes_equal(entry_key(*at), key))) at = &(*at)->next;
     return at;
 }
 
-static void buckets_grow(struct space_cache *c)
+static void buckets_grow(struct value_cache *c)
 {
     size_t size = c->bucket ? (c->mask + 1) * 2 : 64;
     struct entry **bucket = mem_zalloc(size * sizeof *bucket);
@@ -111,18 +111,18 @@ static void buckets_grow(struct space_cache *c)
     }
 }
 
-static void entry_unlink(struct space_cache *c, struct entry **at)
+static void entry_unlink(struct value_cache *c, struct entry **at)
 {
     struct entry *e = *at;
     *at = e->next;
     list_remove(&e->link);
-    list_push(&c->limbo, &e->link);
+    list_push(&c->evicted, &e->link);
     ASSERT(c->count > 0 && c->bytes >= entry_size(e));
     c->count--;
     c->bytes -= entry_size(e);
 }
 
-static void evict(struct space_cache *c)
+static void evict(struct value_cache *c)
 {
     while (c->bytes > c->bytes_max) {
         ASSERT(!list_empty(&c->queue));
@@ -141,11 +141,11 @@ static void evict(struct space_cache *c)
 
 /* Links the entry in place of an older one of its key; one that would push out half of all others
  * goes to limbo at once. */
-static void entry_link(struct space_cache *c, struct entry *e)
+static void entry_link(struct value_cache *c, struct entry *e)
 {
-    cache_forget(c, entry_key(e));
+    cache_invalidate(c, entry_key(e));
     if (entry_size(e) > c->bytes_max / 2) {
-        list_push(&c->limbo, &e->link);
+        list_push(&c->evicted, &e->link);
         return;
     }
     if (!c->bucket || c->count > c->mask) buckets_grow(c);
@@ -159,7 +159,7 @@ static void entry_link(struct space_cache *c, struct entry *e)
 
 /* ---- what spaces call ---- */
 
-enum cache_found cache_get(struct space_cache *c, struct bytes key, struct bytes *value)
+enum cache_result cache_get(struct value_cache *c, struct bytes key, struct bytes *value)
 {
     struct entry *e = c->count ? *entry_find(c, key, hash64(key, 0)) : NULL;
     if (!e || e->state == ENTRY_RESERVED) {
@@ -173,21 +173,21 @@ enum cache_found cache_get(struct space_cache *c, struct bytes key, struct bytes
     return CACHE_VALUE;
 }
 
-struct bytes cache_fill(struct space_cache *c, struct bytes key, struct bytes value, bool absent)
+struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes value, bool absent)
 {
     struct entry *e = entry_new(key, value, absent ? ENTRY_ABSENT : ENTRY_VALUE);
     entry_link(c, e);
     return entry_value(e); /* in the queue or in limbo: valid for this turn */
 }
 
-void cache_forget(struct space_cache *c, struct bytes key)
+void cache_invalidate(struct value_cache *c, struct bytes key)
 {
     if (c->count == 0) return;
     struct entry **at = entry_find(c, key, hash64(key, 0));
     if (*at) entry_unlink(c, at);
 }
 
-void cache_forget_range(struct space_cache *c, struct bytes lo, struct bytes hi)
+void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi)
 {
     for (size_t i = 0; c->count && i <= c->mask; i++) {
         for (struct entry **at = &c->bucket[i]; *at;) {
@@ -200,33 +200,33 @@ void cache_forget_range(struct space_cache *c, struct bytes lo, struct bytes hi)
     }
 }
 
-void space_cache_forget(struct space_cache *c, struct bytes lo, struct bytes hi)
+void value_cache_invalidate(struct value_cache *c, struct bytes lo, struct bytes hi)
 {
-    cache_forget_range(c, lo, hi);
+    cache_invalidate_range(c, lo, hi);
 }
 
-uint64_t cache_reserve(struct space_cache *c, struct bytes key)
+uint64_t cache_reserve(struct value_cache *c, struct bytes key)
 {
     struct entry *e = c->count ? *entry_find(c, key, hash64(key, 0)) : NULL;
     if (e)
-        return e->state == ENTRY_RESERVED ? e->ticket : 0; /* what others fetched meanwhile stays */
+        return e->state == ENTRY_RESERVED ? e->reservation : 0; /* what others fetched meanwhile stays */
     e = entry_new(key, (struct bytes){0}, ENTRY_RESERVED);
-    uint64_t ticket = e->ticket = ++c->ticket;
+    uint64_t reservation = e->reservation = ++c->reservation;
     entry_link(c, e);
-    return ticket;
+    return reservation;
 }
 
-void cache_fill_reserved(struct space_cache *c, uint64_t ticket, struct bytes key,
+void cache_fill_reserved(struct value_cache *c, uint64_t reservation, struct bytes key,
                          struct bytes value, bool absent)
 {
     if (c->count == 0) return;
     struct entry *e = *entry_find(c, key, hash64(key, 0));
-    if (e && e->state == ENTRY_RESERVED && e->ticket == ticket)
+    if (e && e->state == ENTRY_RESERVED && e->reservation == reservation)
         (void)cache_fill(c, key, value, absent);
 }
 
-void space_cache_stats(const struct space_cache *c, struct space_cache_stats *out)
+void value_cache_stats(const struct value_cache *c, struct value_cache_stats *out)
 {
-    *out = (struct space_cache_stats){
+    *out = (struct value_cache_stats){
         .hits = c->hits, .misses = c->misses, .entries = c->count, .bytes = c->bytes};
 }

@@ -14,23 +14,23 @@
 
 #include "store/layers.h"
 
-enum cache_found {
+enum cache_result {
     CACHE_NONE,
     CACHE_VALUE,
     CACHE_ABSENT,
 };
 
 /* The value is borrowed until space_cache_turn. */
-enum cache_found cache_get(struct space_cache *c, struct bytes key, struct bytes *value);
+enum cache_result cache_get(struct value_cache *c, struct bytes key, struct bytes *value);
 /* Keeps what the engine answered, if it is not too large; the copy, kept or not, is borrowed until
  * space_cache_turn. */
-struct bytes cache_fill(struct space_cache *c, struct bytes key, struct bytes value, bool absent);
-void cache_forget(struct space_cache *c, struct bytes key);
-void cache_forget_range(struct space_cache *c, struct bytes lo, struct bytes hi); /* O(entries) */
+struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes value, bool absent);
+void cache_invalidate(struct value_cache *c, struct bytes key);
+void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi); /* O(entries) */
 /* A ticket for cache_fill_reserved, which fills only if nothing was written to the key since; 0: it
  * is cached already. */
-uint64_t cache_reserve(struct space_cache *c, struct bytes key);
-void cache_fill_reserved(struct space_cache *c, uint64_t ticket, struct bytes key,
+uint64_t cache_reserve(struct value_cache *c, struct bytes key);
+void cache_fill_reserved(struct value_cache *c, uint64_t reservation, struct bytes key,
                          struct bytes value, bool absent);
 
 #endif

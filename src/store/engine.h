@@ -20,7 +20,7 @@ enum engine_result {
 
 struct engine;
 struct engine_iter;
-struct engine_snap;
+struct engine_snapshot;
 
 /* A sorted source of changes for ingest: next() yields keys in strictly rising order. */
 struct engine_source {
@@ -39,14 +39,14 @@ struct engine_source {
 /* What cannot be read any more: all keys between these two, which belong to it. */
 struct engine_damage {
     struct buf lo, hi;
-    char what[100]; /* "sorted file 123 is damaged" */
+    char description[100]; /* "sorted file 123 is damaged" */
 };
 
 struct engine_ops {
     /* FOUND: *value, cleared first, holds the value. Else it is empty. */
     enum engine_result (*get)(struct engine *e, struct bytes key, bool block, struct buf *value);
     /* The same, with blocking, in a snapshot. Unlike a scan, it fills the cache. */
-    enum engine_result (*get_at)(struct engine *e, const struct engine_snap *at, struct bytes key,
+    enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at, struct bytes key,
                                  struct buf *value);
     /* Keys in [lo, hi), rising, or falling if reverse. lo and hi are copied. The iterator sees the
      * state at its creation. FOUND: *out is one to free; else *out is NULL. */
@@ -55,12 +55,12 @@ struct engine_ops {
     /* As iter_new, rising and blocking, for who reads much of it once: caches stay as they are.
      * What it may still read is kept on disk while it lives. at: the state that it sees; NULL: as
      * it is now. */
-    enum engine_result (*scan_new)(struct engine *e, const struct engine_snap *at, struct bytes lo,
+    enum engine_result (*scan_new)(struct engine *e, const struct engine_snapshot *at, struct bytes lo,
                                    struct bytes hi, struct engine_iter **out);
     /* The state as it is now, kept on disk until it is freed, which is before the engine is closed.
      * Neither waits for the disk. Scans of it may be made and read on any thread. */
-    struct engine_snap *(*snap_new)(struct engine *e);
-    void (*snap_free)(struct engine *e, struct engine_snap *s);
+    struct engine_snapshot *(*snapshot_new)(struct engine *e);
+    void (*snapshot_free)(struct engine *e, struct engine_snapshot *s);
     /* FOUND: key and value borrowed until the next call; ABSENT: the end; MISS, E_IO: as above
      * (then only free it). */
     enum engine_result (*iter_next)(struct engine_iter *it, struct bytes *key, struct bytes *value);
@@ -84,13 +84,13 @@ struct engine_ops {
      * which (0: the first), and then where to go on (0: that was the last). Blocking, at `rate`
      * bytes a second at most (0: no limit); any thread, one at a time. Returns its size. damage->hi
      * is not empty: it cannot be read. */
-    uint64_t (*scrub)(struct engine *e, uint64_t *place, uint64_t rate,
+    uint64_t (*scrub)(struct engine *e, uint64_t *cursor, uint64_t rate,
                       struct engine_damage *damage);
     /* Lets go of all that scrub found damaged, and does what ingest does, both or neither. The
      * batch puts system keys (0xffff...) alone, and its wipes cover the damage. 0: it is done. 1:
      * it will be when the store is opened the next time, and that should be soon. Else a negative
      * errno. Blocking. */
-    int (*mend)(struct engine *e, struct engine_source *source);
+    int (*repair)(struct engine *e, struct engine_source *source);
     void (*close)(struct engine *e);
 };
 
@@ -105,7 +105,7 @@ struct engine_rocks_options {
     /* The store could not write something that it relies on: nothing of it changes on the disk any
      * more, and all that was ingested is there when it is opened again, which is all that helps.
      * Called once, on any thread, with one line; best it ends the process. NULL: ingests fail. */
-    void (*ended)(void *ctx, const char *why);
+    void (*fatal)(void *ctx, const char *why);
     void *ctx;
     struct rocks_fs_plan *plan; /* of failures, for tests (rocks_fs.h); NULL */
 };
@@ -124,19 +124,19 @@ static inline enum engine_result engine_iter_new(struct engine *e, struct bytes 
 {
     return e->ops->iter_new(e, lo, hi, reverse, block, out);
 }
-static inline enum engine_result engine_scan_new(struct engine *e, const struct engine_snap *at,
+static inline enum engine_result engine_scan_new(struct engine *e, const struct engine_snapshot *at,
                                                  struct bytes lo, struct bytes hi,
                                                  struct engine_iter **out)
 {
     return e->ops->scan_new(e, at, lo, hi, out);
 }
-static inline struct engine_snap *engine_snap_new(struct engine *e)
+static inline struct engine_snapshot *engine_snapshot_new(struct engine *e)
 {
-    return e->ops->snap_new(e);
+    return e->ops->snapshot_new(e);
 }
-static inline void engine_snap_free(struct engine *e, struct engine_snap *s)
+static inline void engine_snapshot_free(struct engine *e, struct engine_snapshot *s)
 {
-    e->ops->snap_free(e, s);
+    e->ops->snapshot_free(e, s);
 }
 static inline enum engine_result engine_iter_next(struct engine *e, struct engine_iter *it,
                                                   struct bytes *key, struct bytes *value)
@@ -174,7 +174,7 @@ void engine_mem_set_miss(struct engine *e, uint32_t ppm, uint64_t seed);
 void engine_mem_set_full(struct engine_mem_disk *d, bool full);
 /* What the disk has now of [lo, hi) cannot be read any more, until it is written anew or wiped.
  * False: it has nothing there. */
-bool engine_mem_rot(struct engine_mem_disk *d, struct bytes lo, struct bytes hi);
-bool engine_mem_is_rotten(struct engine_mem_disk *d); /* somewhere */
+bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi);
+bool engine_mem_is_corrupt(struct engine_mem_disk *d); /* somewhere */
 
 #endif

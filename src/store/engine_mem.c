@@ -18,7 +18,7 @@
 struct item {
     uint32_t refs; /* arrays that hold it */
     uint32_t key_size, value_size;
-    bool rotten;
+    bool corrupt;
     uint8_t bytes[];
 };
 
@@ -29,7 +29,7 @@ struct array {
     struct item *item[];
 };
 
-struct engine_snap {
+struct engine_snapshot {
     struct array *array;
 };
 
@@ -70,7 +70,7 @@ static struct item *item_new(struct bytes key, struct bytes value)
 {
     struct item *i = mem_alloc(sizeof *i + key.size + value.size);
     i->refs = 0;
-    i->rotten = false;
+    i->corrupt = false;
     i->key_size = (uint32_t)key.size;
     i->value_size = (uint32_t)value.size;
     if (key.size) memcpy(i->bytes, key.data, key.size);
@@ -149,23 +149,23 @@ void engine_mem_set_full(struct engine_mem_disk *d, bool full)
     d->full = full;
 }
 
-bool engine_mem_rot(struct engine_mem_disk *d, struct bytes lo, struct bytes hi)
+bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes hi)
 {
     pthread_mutex_lock(&d->lock);
     struct array *a = d->array;
     size_t from = array_lower(a, lo), to = array_lower(a, hi);
-    for (size_t i = from; i < to; i++) a->item[i]->rotten = true;
+    for (size_t i = from; i < to; i++) a->item[i]->corrupt = true;
     pthread_mutex_unlock(&d->lock);
     return from < to;
 }
 
-bool engine_mem_is_rotten(struct engine_mem_disk *d)
+bool engine_mem_is_corrupt(struct engine_mem_disk *d)
 {
-    bool rotten = false;
+    bool corrupt = false;
     pthread_mutex_lock(&d->lock);
-    for (size_t i = 0; i < d->array->count && !rotten; i++) rotten = d->array->item[i]->rotten;
+    for (size_t i = 0; i < d->array->count && !corrupt; i++) corrupt = d->array->item[i]->corrupt;
     pthread_mutex_unlock(&d->lock);
-    return rotten;
+    return corrupt;
 }
 
 static struct engine_mem *mem_of(struct engine *e)
@@ -191,7 +191,7 @@ static bool mem_misses(struct engine_mem *m, struct bytes key, bool block)
 }
 
 /* at: NULL for the present state. */
-static enum engine_result lookup(struct engine_mem *m, const struct engine_snap *at,
+static enum engine_result lookup(struct engine_mem *m, const struct engine_snapshot *at,
                                  struct bytes key, bool block, struct buf *value)
 {
     buf_clear(value);
@@ -201,10 +201,10 @@ static enum engine_result lookup(struct engine_mem *m, const struct engine_snap 
     const struct array *a = at ? at->array : m->disk->array;
     size_t i = array_lower(a, key);
     bool found = i < a->count && bytes_equal(item_key(a->item[i]), key);
-    bool rotten = found && a->item[i]->rotten;
-    if (found && !rotten) buf_append_bytes(value, item_value(a->item[i]));
+    bool corrupt = found && a->item[i]->corrupt;
+    if (found && !corrupt) buf_append_bytes(value, item_value(a->item[i]));
     pthread_mutex_unlock(&m->disk->lock);
-    return rotten ? ENGINE_E_IO : found ? ENGINE_FOUND : ENGINE_ABSENT;
+    return corrupt ? ENGINE_E_IO : found ? ENGINE_FOUND : ENGINE_ABSENT;
 }
 
 static enum engine_result mem_get(struct engine *e, struct bytes key, bool block, struct buf *value)
@@ -212,14 +212,14 @@ static enum engine_result mem_get(struct engine *e, struct bytes key, bool block
     return lookup(mem_of(e), NULL, key, block, value);
 }
 
-static enum engine_result mem_get_at(struct engine *e, const struct engine_snap *at,
+static enum engine_result mem_get_at(struct engine *e, const struct engine_snapshot *at,
                                      struct bytes key, struct buf *value)
 {
     return lookup(mem_of(e), at, key, true, value);
 }
 
 /* at: as engine.h has it. */
-static struct engine_iter *iter_make(struct engine_mem *m, const struct engine_snap *at,
+static struct engine_iter *iter_make(struct engine_mem *m, const struct engine_snapshot *at,
                                      struct bytes lo, struct bytes hi, bool reverse, bool block)
 {
     struct engine_iter *it = mem_alloc(sizeof *it);
@@ -246,17 +246,17 @@ static enum engine_result mem_iter_new(struct engine *e, struct bytes lo, struct
     return ENGINE_FOUND;
 }
 
-static enum engine_result mem_scan_new(struct engine *e, const struct engine_snap *at,
+static enum engine_result mem_scan_new(struct engine *e, const struct engine_snapshot *at,
                                        struct bytes lo, struct bytes hi, struct engine_iter **out)
 {
     *out = iter_make(mem_of(e), at, lo, hi, false, true);
     return ENGINE_FOUND;
 }
 
-static struct engine_snap *mem_snap_new(struct engine *e)
+static struct engine_snapshot *mem_snapshot_new(struct engine *e)
 {
     struct engine_mem_disk *d = mem_of(e)->disk;
-    struct engine_snap *s = mem_alloc(sizeof *s);
+    struct engine_snapshot *s = mem_alloc(sizeof *s);
     pthread_mutex_lock(&d->lock);
     s->array = d->array;
     s->array->refs++;
@@ -264,7 +264,7 @@ static struct engine_snap *mem_snap_new(struct engine *e)
     return s;
 }
 
-static void mem_snap_free(struct engine *e, struct engine_snap *s)
+static void mem_snapshot_free(struct engine *e, struct engine_snapshot *s)
 {
     struct engine_mem_disk *d = mem_of(e)->disk;
     pthread_mutex_lock(&d->lock);
@@ -279,7 +279,7 @@ static enum engine_result mem_iter_next(struct engine_iter *it, struct bytes *ke
     if (it->at >= it->end) return ENGINE_ABSENT;
     const struct item *i = it->array->item[it->reverse ? it->end - 1 : it->at];
     if (mem_misses(it->engine, item_key(i), it->block)) return ENGINE_MISS;
-    if (i->rotten) return ENGINE_E_IO;
+    if (i->corrupt) return ENGINE_E_IO;
     *key = item_key(i);
     *value = item_value(i);
     if (it->reverse)
@@ -396,7 +396,7 @@ static uint64_t mem_range_bytes(struct engine *e, struct bytes lo, struct bytes 
 }
 
 /* A "file" is some items in a row. */
-static uint64_t mem_scrub(struct engine *e, uint64_t *place, uint64_t rate,
+static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                           struct engine_damage *damage)
 {
     struct engine_mem_disk *d = mem_of(e)->disk;
@@ -404,16 +404,16 @@ static uint64_t mem_scrub(struct engine *e, uint64_t *place, uint64_t rate,
     (void)rate;
     pthread_mutex_lock(&d->lock);
     const struct array *a = d->array;
-    size_t at = *place, end = at + SCRUB_ITEMS < a->count ? at + SCRUB_ITEMS : a->count;
+    size_t at = *cursor, end = at + SCRUB_ITEMS < a->count ? at + SCRUB_ITEMS : a->count;
     for (size_t i = at; i < end; i++) {
         size += a->item[i]->key_size + a->item[i]->value_size;
-        if (!a->item[i]->rotten) continue;
+        if (!a->item[i]->corrupt) continue;
         if (!damage->lo.size) buf_append_bytes(&damage->lo, item_key(a->item[i]));
         buf_clear(&damage->hi);
         buf_append_bytes(&damage->hi, item_key(a->item[i]));
-        (void)snprintf(damage->what, sizeof damage->what, "a part of the store is damaged");
+        (void)snprintf(damage->description, sizeof damage->description, "a part of the store is damaged");
     }
-    *place = end < a->count ? end : 0;
+    *cursor = end < a->count ? end : 0;
     pthread_mutex_unlock(&d->lock);
     return size;
 }
@@ -432,8 +432,8 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .get_at = mem_get_at,
         .iter_new = mem_iter_new,
         .scan_new = mem_scan_new,
-        .snap_new = mem_snap_new,
-        .snap_free = mem_snap_free,
+        .snapshot_new = mem_snapshot_new,
+        .snapshot_free = mem_snapshot_free,
         .iter_next = mem_iter_next,
         .iter_seek = mem_iter_seek,
         .iter_free = mem_iter_free,
@@ -442,7 +442,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .disk_bytes = mem_disk_bytes,
         .range_bytes = mem_range_bytes,
         .scrub = mem_scrub,
-        .mend = mem_ingest, /* its wipes cover the damage */
+        .repair = mem_ingest, /* its wipes cover the damage */
         .close = mem_close,
     };
     struct engine_mem *m = mem_zalloc(sizeof *m);

@@ -40,12 +40,12 @@
 #define FILE_BYTES      (64u << 20)
 #define LEVEL_BYTES     (256u << 20)
 #define NEVER           (1 << 20) /* a number of files no trigger reaches */
-#define SCAN_AHEAD      (1u << 20)
-#define SCAN_GIVE_WAY   512u /* rows: some 300 microseconds */
+#define SCAN_READAHEAD_BYTES      (1u << 20)
+#define SCAN_YIELD_ROWS   512u /* rows: some 300 microseconds */
 #define READ_TIER_CACHE 1    /* rocksdb::kBlockCacheTier */
 #define RESERVE_FILE    "reserve"
 #define RESERVE_BYTES   (16u << 20)
-#define MANIFEST_ROOM   (8u << 20) /* for what RocksDB says about its files; 4 MiB and a bit */
+#define MANIFEST_RESERVE_BYTES   (8u << 20) /* for what RocksDB says about its files; 4 MiB and a bit */
 #define WIPE_LARGE      10000u     /* deletions that are worth a merge of their own */
 #define DELETED_WINDOW  4096u      /* a file with this many keys in a row, */
 #define DELETED_MANY    3072u      /* of which this many are deletions, is merged soon */
@@ -66,10 +66,10 @@ struct engine_rocks {
     struct rocks_fs *fs;
     struct rocks_reclaim *reclaim; /* NULL: none */
     char *path;
-    void (*ended)(void *ctx, const char *why);
+    void (*fatal)(void *ctx, const char *why);
     void *ctx;
-    pthread_rwlock_t taking; /* shared by ingests; over `over` */
-    bool over;               /* it is to be opened anew first: see rocks_mend */
+    pthread_rwlock_t ingest_lock; /* shared by ingests; over `over` */
+    bool needs_reopen;               /* it is to be opened anew first: see rocks_mend */
     pthread_mutex_t lock;    /* over what follows */
     uint64_t file_number, ingests, misses, errors, scrubbed;
     uint64_t damaged[DAMAGED_MAX]; /* files, by number */
@@ -84,11 +84,11 @@ struct engine_iter {
     struct buf lo, hi;
     struct buf from; /* where to start, if not at lo */
     bool reverse, started;
-    bool kept;      /* of a kept state: what computes reads it */
+    bool from_snapshot;      /* of a kept state: what computes reads it */
     unsigned steps; /* wraps */
 };
 
-struct engine_snap {
+struct engine_snapshot {
     const rocksdb_snapshot_t *snapshot;
 };
 
@@ -99,16 +99,16 @@ static struct engine_rocks *rocks_of(struct engine *e)
 
 /* ---- errors ---- */
 
-static bool begins(const char *text, const char *start)
+static bool starts_with(const char *text, const char *start)
 {
     return strncmp(text, start, strlen(start)) == 0;
 }
 
-static void rocks_note_error(struct engine_rocks *r, const char *what, const char *text)
+static void rocks_note_error(struct engine_rocks *r, const char *operation, const char *text)
 {
     pthread_mutex_lock(&r->lock);
     r->errors++;
-    (void)snprintf(r->last_error, sizeof r->last_error, "%s: %s", what, text);
+    (void)snprintf(r->last_error, sizeof r->last_error, "%s: %s", operation, text);
     for (char *c = r->last_error; *c; c++)
         if (*c == '\r' || *c == '\n') *c = ' ';
     pthread_mutex_unlock(&r->lock);
@@ -116,17 +116,17 @@ static void rocks_note_error(struct engine_rocks *r, const char *what, const cha
 
 /* Takes the error's text. RocksDB's C API gives a status as text only; its first words are its
  * code. */
-static enum engine_result rocks_read_error(struct engine_rocks *r, const char *what,
+static enum engine_result rocks_read_error(struct engine_rocks *r, const char *operation,
                                            char *take_text)
 {
     enum engine_result result = ENGINE_E_IO;
-    if (begins(take_text, "Result incomplete")) {
+    if (starts_with(take_text, "Result incomplete")) {
         result = ENGINE_MISS;
         pthread_mutex_lock(&r->lock);
         r->misses++;
         pthread_mutex_unlock(&r->lock);
     } else {
-        rocks_note_error(r, what, take_text);
+        rocks_note_error(r, operation, take_text);
     }
     rocksdb_free(take_text);
     return result;
@@ -136,9 +136,9 @@ static int rocks_write_error(struct engine_rocks *r, char *take_text)
 {
     int error = -EIO;
     if (strstr(take_text, "No space left") || strstr(take_text, "Disk quota") ||
-        begins(take_text, "IO error: No space"))
+        starts_with(take_text, "IO error: No space"))
         error = -ENOSPC;
-    else if (begins(take_text, "Corruption"))
+    else if (starts_with(take_text, "Corruption"))
         error = -EBADMSG;
     rocks_note_error(r, "ingest", take_text);
     rocksdb_free(take_text);
@@ -178,7 +178,7 @@ static enum engine_result rocks_get(struct engine *e, struct bytes key, bool blo
     return get_with(r, block ? r->read_blocking : r->read_cached, key, value);
 }
 
-static enum engine_result rocks_get_at(struct engine *e, const struct engine_snap *at,
+static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
                                        struct bytes key, struct buf *value)
 {
     rocksdb_readoptions_t *options = read_options_new(true);
@@ -214,7 +214,7 @@ static enum engine_result rocks_iter_new(struct engine *e, struct bytes lo, stru
 }
 
 /* A kept state is read in pieces, too: there RocksDB itself sees whether to read ahead. */
-static enum engine_result rocks_scan_new(struct engine *e, const struct engine_snap *at,
+static enum engine_result rocks_scan_new(struct engine *e, const struct engine_snapshot *at,
                                          struct bytes lo, struct bytes hi, struct engine_iter **out)
 {
     rocksdb_readoptions_t *options = read_options_new(true);
@@ -222,20 +222,20 @@ static enum engine_result rocks_scan_new(struct engine *e, const struct engine_s
     if (at)
         rocksdb_readoptions_set_snapshot(options, at->snapshot);
     else
-        rocksdb_readoptions_set_readahead_size(options, SCAN_AHEAD);
+        rocksdb_readoptions_set_readahead_size(options, SCAN_READAHEAD_BYTES);
     *out = iter_make(rocks_of(e), lo, hi, false, options);
-    (*out)->kept = at != NULL;
+    (*out)->from_snapshot = at != NULL;
     return ENGINE_FOUND;
 }
 
-static struct engine_snap *rocks_snap_new(struct engine *e)
+static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
 {
-    struct engine_snap *s = mem_alloc(sizeof *s);
+    struct engine_snapshot *s = mem_alloc(sizeof *s);
     s->snapshot = rocksdb_create_snapshot(rocks_of(e)->db);
     return s;
 }
 
-static void rocks_snap_free(struct engine *e, struct engine_snap *s)
+static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
 {
     rocksdb_release_snapshot(rocks_of(e)->db, s->snapshot);
     rocks_reclaim_note_snapshot_released(rocks_of(e)->reclaim);
@@ -245,14 +245,14 @@ static void rocks_snap_free(struct engine *e, struct engine_snap *s)
 /* Some kernels tell a processor that computes of a thread of higher rank only at its next tick,
  * which is 4 ms away: who reads a kept state asks before. Other scans keep their turn: groups that
  * move wait for them. */
-static void iter_give_way(struct engine_iter *it)
+static void iter_yield(struct engine_iter *it)
 {
-    if (it->kept && ++it->steps % SCAN_GIVE_WAY == 0) (void)sched_yield();
+    if (it->from_snapshot && ++it->steps % SCAN_YIELD_ROWS == 0) (void)sched_yield();
 }
 
 static void iter_step(struct engine_iter *it)
 {
-    iter_give_way(it);
+    iter_yield(it);
     const struct buf *from = it->from.size ? &it->from : &it->lo;
     if (!it->started) {
         it->started = true;
@@ -378,7 +378,7 @@ static void wipe_step(struct wipe *w)
 
 /* A walk over a range would step over all these deletions until they are merged with what they
  * delete. */
-static void wipe_suggest_merge(struct wipe *w)
+static void wipe_suggest_compaction(struct wipe *w)
 {
     if (w->deleted < WIPE_LARGE) return;
     struct bytes lo = w->range[0].lo, hi = w->range[w->count - 1].hi;
@@ -391,7 +391,7 @@ static void wipe_suggest_merge(struct wipe *w)
 
 /* ---- room ---- */
 
-static uint64_t room_at(const char *path)
+static uint64_t disk_free_bytes(const char *path)
 {
     struct statvfs st;
     if (statvfs(path, &st) != 0) return UINT64_MAX; /* then a write will tell */
@@ -404,22 +404,22 @@ static void reserve_name(const struct engine_rocks *r, struct buf *name)
     buf_u8(name, 0);
 }
 
-static void reserve_give_up(const struct engine_rocks *r)
+static void reserve_release(const struct engine_rocks *r)
 {
     struct buf name = {0};
-    if (room_at(r->path) >= RESERVE_BYTES) return;
+    if (disk_free_bytes(r->path) >= RESERVE_BYTES) return;
     reserve_name(r, &name);
     (void)unlink((const char *)name.data);
     buf_deinit(&name);
 }
 
 /* Where the file system cannot, there is none. */
-static void reserve_make(const struct engine_rocks *r)
+static void reserve_create(const struct engine_rocks *r)
 {
     struct buf name = {0};
     struct stat st;
     reserve_name(r, &name);
-    if (stat((const char *)name.data, &st) != 0 && room_at(r->path) >= 4ull * RESERVE_BYTES) {
+    if (stat((const char *)name.data, &st) != 0 && disk_free_bytes(r->path) >= 4ull * RESERVE_BYTES) {
         int fd = open((const char *)name.data, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
         if (fd >= 0 && fallocate(fd, 0, 0, RESERVE_BYTES) != 0)
             (void)unlink((const char *)name.data);
@@ -429,20 +429,20 @@ static void reserve_make(const struct engine_rocks *r)
 }
 
 /* A compaction that meets a damaged file stops all writes to the store, so none may start then. */
-static uint64_t room_to_compact(void *ctx)
+static uint64_t compaction_budget(void *ctx)
 {
     struct engine_rocks *r = ctx;
-    uint64_t room = room_at(r->path);
+    uint64_t free_bytes = disk_free_bytes(r->path);
     pthread_mutex_lock(&r->lock);
     bool damaged = r->damaged_count > 0;
     pthread_mutex_unlock(&r->lock);
     /* The other half is left for flushes and for errors of the estimate. */
-    return damaged || room < MANIFEST_ROOM ? 0 : (room - MANIFEST_ROOM) / 2;
+    return damaged || free_bytes < MANIFEST_RESERVE_BYTES ? 0 : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
 }
 
 /* How much a merge of this file is worth. In the last level there is nothing below to delete. A
  * file whose numbers are not known yet (just after opening) is worth a try. */
-static uint64_t reclaim_worth(const rocksdb_livefiles_t *files, int i, int last_level)
+static uint64_t reclaim_score(const rocksdb_livefiles_t *files, int i, int last_level)
 {
     if (rocksdb_livefiles_level(files, i) >= last_level) return 0;
     if (rocksdb_livefiles_entries(files, i) == 0) return 1;
@@ -460,8 +460,8 @@ static void rocks_reclaim(struct engine *e)
     for (int i = 0; i < count; i++)
         if (rocksdb_livefiles_level(files, i) > last) last = rocksdb_livefiles_level(files, i);
     for (int i = 0; i < count; i++) {
-        uint64_t worth = reclaim_worth(files, i, last);
-        if (worth > most) most = worth, best = i;
+        uint64_t score = reclaim_score(files, i, last);
+        if (score > most) most = score, best = i;
     }
     if (best >= 0) {
         size_t lo_size, hi_size;
@@ -591,22 +591,22 @@ static void cache_fit(struct engine_rocks *r)
     rocksdb_cache_set_capacity(r->cache, bytes < r->cache_max ? bytes : r->cache_max);
 }
 
-static int ingest_whole(struct engine_rocks *r, struct engine_source *source)
+static int ingest_batch(struct engine_rocks *r, struct engine_source *source)
 {
     struct ingest g = {.engine = r};
     struct wipe wipe;
     wipe_init(&wipe, r, source);
     ingest_keys(&g, source, &wipe);
     ingest_verify(&g);
-    bool full = !g.error && room_at(r->path) < MANIFEST_ROOM;
+    bool full = !g.error && disk_free_bytes(r->path) < MANIFEST_RESERVE_BYTES;
     if (!full && !g.error && g.count)
         rocksdb_ingest_external_file(r->db, (const char *const *)g.file, g.count, r->ingest_options,
                                      &g.error);
     if (!full && !g.error) {
-        wipe_suggest_merge(&wipe);
+        wipe_suggest_compaction(&wipe);
         rocks_reclaim_note_ingest(r->reclaim);
         cache_fit(r);
-        reserve_make(r);
+        reserve_create(r);
     }
     wipe_deinit(&wipe);
     for (size_t i = 0; i < g.count; i++) {
@@ -628,9 +628,9 @@ static int ingest_whole(struct engine_rocks *r, struct engine_source *source)
 static int rocks_ingest(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
-    pthread_rwlock_rdlock(&r->taking);
-    int error = r->over ? -EAGAIN : ingest_whole(r, source);
-    pthread_rwlock_unlock(&r->taking);
+    pthread_rwlock_rdlock(&r->ingest_lock);
+    int error = r->needs_reopen ? -EAGAIN : ingest_batch(r, source);
+    pthread_rwlock_unlock(&r->ingest_lock);
     return error;
 }
 
@@ -665,9 +665,9 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
                *hi = rocksdb_livefiles_largestkey(files, i, &hi_size);
     buf_append(&damage->lo, lo, lo_size);
     buf_append(&damage->hi, hi, hi_size);
-    (void)snprintf(damage->what, sizeof damage->what, "sorted file %06llu of the store is damaged",
+    (void)snprintf(damage->description, sizeof damage->description, "sorted file %06llu of the store is damaged",
                    (unsigned long long)number);
-    rocks_note_error(r, damage->what, why);
+    rocks_note_error(r, damage->description, why);
     pthread_mutex_lock(&r->lock);
     bool known = false;
     for (uint32_t k = 0; k < r->damaged_count; k++) known |= r->damaged[k] == number;
@@ -675,14 +675,14 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
     pthread_mutex_unlock(&r->lock);
 }
 
-static uint64_t rocks_scrub(struct engine *e, uint64_t *place, uint64_t rate,
+static uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                             struct engine_damage *damage)
 {
     struct engine_rocks *r = rocks_of(e);
     const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
     uint64_t number = 0, size = 0;
-    int i = file_next(files, *place, &number);
-    *place = i < 0 ? 0 : number + 1;
+    int i = file_next(files, *cursor, &number);
+    *cursor = i < 0 ? 0 : number + 1;
     if (i >= 0) {
         struct buf name = {0};
         char why[200];
@@ -702,14 +702,14 @@ static uint64_t rocks_scrub(struct engine *e, uint64_t *place, uint64_t rate,
 }
 
 /* It notes all system keys, so none may change after it. */
-static int rocks_mend(struct engine *e, struct engine_source *source)
+static int rocks_repair(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
-    pthread_rwlock_wrlock(&r->taking);
+    pthread_rwlock_wrlock(&r->ingest_lock);
     int error =
-        rocks_mend_write(r->path, r->db, r->read_blocking, r->damaged, r->damaged_count, source);
-    r->over |= !error;
-    pthread_rwlock_unlock(&r->taking);
+        rocks_repair_write(r->path, r->db, r->read_blocking, r->damaged, r->damaged_count, source);
+    r->needs_reopen |= !error;
+    pthread_rwlock_unlock(&r->ingest_lock);
     return error ? error : 1;
 }
 
@@ -797,7 +797,7 @@ static void rocks_close(struct engine *e)
     rocksdb_block_based_options_destroy(r->table_options);
     rocksdb_cache_destroy(r->cache);
     rocks_fs_free(r->fs);
-    pthread_rwlock_destroy(&r->taking);
+    pthread_rwlock_destroy(&r->ingest_lock);
     pthread_mutex_destroy(&r->lock);
     mem_free(r->path);
     mem_free(r);
@@ -883,7 +883,7 @@ static int dir_make(const char *path)
 }
 
 /* Files that a crash left on their way into the store belong to no flush that was reported. */
-static int dir_empty(const char *path)
+static int dir_clear(const char *path)
 {
     DIR *dir = opendir(path);
     if (!dir) return -errno;
@@ -902,7 +902,7 @@ static void open_error(const char *path, const char *text, char *error, size_t e
         (void)snprintf(error, error_size,
                        "%s: in use by another process; stop it or choose another data directory",
                        path);
-    else if (begins(text, "Corruption"))
+    else if (starts_with(text, "Corruption"))
         (void)snprintf(
             error, error_size,
             "%s: damaged (%s); move the data directory away and let this node join as a new one",
@@ -917,29 +917,29 @@ static void open_error(const char *path, const char *text, char *error, size_t e
 
 /* What was decided about damaged files in the last life: see rocks_repair.h. Before the store is
  * opened they are taken from it; then the rest is done. */
-static bool mend_begin(struct engine_rocks *r, struct rocks_mend **out, char *error,
+static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char *error,
                        size_t error_size)
 {
     int failed;
     uint32_t count = 0;
-    *out = rocks_mend_read(r->path, &failed);
+    *out = rocks_repair_read(r->path, &failed);
     if (failed)
         (void)snprintf(error, error_size, "%s/mend: cannot be read: %s", r->path,
                        strerror(-failed));
-    const uint64_t *file = *out ? rocks_mend_files(*out, &count) : NULL;
+    const uint64_t *file = *out ? rocks_repair_files(*out, &count) : NULL;
     for (uint32_t i = 0; i < count; i++) rocks_fs_forget(r->path, file[i]);
     return !failed;
 }
 
-static bool mend_finish(struct engine_rocks *r, struct rocks_mend *m, char *error,
+static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *error,
                         size_t error_size)
 {
     uint32_t count, i = 0;
-    const uint64_t *file = rocks_mend_files(m, &count);
+    const uint64_t *file = rocks_repair_files(m, &count);
     while (i < count && !file_is_live(r, file[i])) i++;
-    struct engine_source source = *rocks_mend_source(m);
+    struct engine_source source = *rocks_repair_source(m);
     int failed = i < count ? -EIO : rocks_ingest(&r->engine, &source);
-    if (!failed) failed = rocks_mend_end(r->path);
+    if (!failed) failed = rocks_repair_end(r->path);
     if (failed)
         (void)snprintf(error, error_size,
                        "%s: damaged, and cannot be mended (%s); move the data directory away and "
@@ -952,32 +952,32 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
 {
     char *text = NULL;
     struct buf ingest = {0};
-    struct rocks_mend *mend = NULL;
+    struct rocks_repair *repair = NULL;
     buf_printf(&ingest, "%s/" INGEST_DIR, r->path);
     buf_u8(&ingest, 0);
     int failed = dir_make(r->path);
-    if (!failed) reserve_give_up(r);
+    if (!failed) reserve_release(r);
     if (!failed) failed = dir_make((const char *)ingest.data);
     if (failed) {
         open_error(r->path, strerror(-failed), error, error_size);
-    } else if (!mend_begin(r, &mend, error, error_size)) {
+    } else if (!repair_begin(r, &repair, error, error_size)) {
         failed = -EBADMSG;
     } else if (!(r->db = rocksdb_open(r->options, r->path, &text))) {
         open_error(r->path, text ? text : "unknown error", error, error_size);
     } else if ((failed =
-                    dir_empty((const char *)ingest.data))) { /* only now that the store is locked */
+                    dir_clear((const char *)ingest.data))) { /* only now that the store is locked */
         open_error(r->path, strerror(-failed), error, error_size);
-    } else if (mend && !mend_finish(r, mend, error, error_size)) {
+    } else if (repair && !repair_finish(r, repair, error, error_size)) {
         failed = -EIO;
     }
     rocksdb_free(text);
-    rocks_mend_free(mend);
+    rocks_repair_free(repair);
     buf_deinit(&ingest);
     return r->db && !failed;
 }
 
 /* On the thread that could not write. */
-static void rocks_ended(void *ctx, const char *why)
+static void rocks_fatal(void *ctx, const char *why)
 {
     struct engine_rocks *r = ctx;
     char line[500];
@@ -987,14 +987,14 @@ static void rocks_ended(void *ctx, const char *why)
         "the store cannot write to its disk (%s); the node ends, and has everything when "
         "it is started again on a disk that is well",
         why);
-    if (r->ended) r->ended(r->ctx, line);
+    if (r->fatal) r->fatal(r->ctx, line);
 }
 
 static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error, size_t error_size)
 {
     if (!pause_ms) return true;
     r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){
-        .db = r->db, .pause_ms = pause_ms, .room = room_to_compact, .ctx = r});
+        .db = r->db, .pause_ms = pause_ms, .budget = compaction_budget, .ctx = r});
     if (!r->reclaim) open_error(r->path, strerror(errno), error, error_size);
     return r->reclaim;
 }
@@ -1007,8 +1007,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .get_at = rocks_get_at,
         .iter_new = rocks_iter_new,
         .scan_new = rocks_scan_new,
-        .snap_new = rocks_snap_new,
-        .snap_free = rocks_snap_free,
+        .snapshot_new = rocks_snapshot_new,
+        .snapshot_free = rocks_snapshot_free,
         .iter_next = rocks_iter_next,
         .iter_seek = rocks_iter_seek,
         .iter_free = rocks_iter_free,
@@ -1017,7 +1017,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .disk_bytes = rocks_disk_bytes,
         .range_bytes = rocks_bytes_between,
         .scrub = rocks_scrub,
-        .mend = rocks_mend,
+        .repair = rocks_repair,
         .reclaim = rocks_reclaim,
         .close = rocks_close,
     };
@@ -1027,8 +1027,8 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->engine.ops = &ops;
     r->path = mem_strdup(options->path);
     pthread_mutex_init(&r->lock, NULL);
-    pthread_rwlock_init(&r->taking, NULL);
-    r->fs = rocks_fs_new(r->path, rocks_ended, r, options->plan);
+    pthread_rwlock_init(&r->ingest_lock, NULL);
+    r->fs = rocks_fs_new(r->path, rocks_fatal, r, options->plan);
     rocks_options(r, options->cache_bytes);
     r->env_options = rocksdb_envoptions_create();
     r->read_blocking = read_options_new(true);
@@ -1037,7 +1037,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     rocksdb_ingestexternalfileoptions_set_move_files(r->ingest_options, 1);
     if (rocks_open_db(r, error, error_size) &&
         reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
-        r->ended = options->ended; /* before that, opening it has failed, and says why */
+        r->fatal = options->fatal; /* before that, opening it has failed, and says why */
         r->ctx = options->ctx;
         return &r->engine;
     }

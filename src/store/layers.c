@@ -37,23 +37,23 @@ struct flush {
     struct engine_range *wipe; /* the wiped parts and the trash */
     struct ranges trash;
     size_t trash_at;
-    struct table_cursor cursor;
+    struct memtable_cursor cursor;
     int error;
 };
 
-struct space {
+struct layers {
     struct io *io;
     struct engine *engine;
-    struct space_cache *cache;
-    bool cache_own; /* it keeps nothing, but holds what is borrowed */
+    struct value_cache *cache;
+    bool owns_cache; /* it keeps nothing, but holds what is borrowed */
     struct buf lo, hi, applied_key;
     void (*flushed)(void *ctx, uint64_t position, int error);
     void *ctx;
 
     uint64_t applied;
-    struct table *recent;
-    struct parts born;    /* split off recent, by falling lo */
-    struct table *frozen; /* NULL, or what is on its way to the engine; no pending writes */
+    struct memtable *memtable;
+    struct parts split_parts;    /* split off recent, by falling lo */
+    struct memtable *immutable; /* NULL, or what is on its way to the engine; no pending writes */
     struct flush flush;
     struct buf record;  /* as the engine has it */
     struct buf scratch; /* a value on its way from the engine to the cache */
@@ -83,36 +83,36 @@ static void parts_add(struct parts *p, const struct buf *lo, const struct buf *h
     buf_append_bytes(&part->record, record);
 }
 
-struct space *space_new(const struct space_options *o)
+struct layers *layers_new(const struct layers_options *o)
 {
     ASSERT(o->hi.size > 0 && bytes_compare(o->lo, o->hi) < 0 &&
            bytes_compare(o->hi, o->applied_key) <= 0);
-    struct space *s = mem_zalloc(sizeof *s);
+    struct layers *s = mem_zalloc(sizeof *s);
     s->io = o->io;
     s->engine = o->engine;
-    s->cache = o->cache ? o->cache : space_cache_new(0);
-    s->cache_own = !o->cache;
+    s->cache = o->cache ? o->cache : value_cache_new(0);
+    s->owns_cache = !o->cache;
     buf_append_bytes(&s->lo, o->lo);
     buf_append_bytes(&s->hi, o->hi);
     buf_append_bytes(&s->applied_key, o->applied_key);
     buf_append_bytes(&s->record, o->record);
     s->flushed = o->flushed;
     s->ctx = o->ctx;
-    s->recent = table_new(0);
-    cache_forget_range(s->cache, o->lo, o->hi);
+    s->memtable = memtable_new(0);
+    cache_invalidate_range(s->cache, o->lo, o->hi);
     return s;
 }
 
-void space_free(struct space *s)
+void layers_free(struct layers *s)
 {
     if (!s) return;
-    table_free(s->recent);
-    table_free(s->frozen);
-    if (s->cache_own) space_cache_free(s->cache);
+    memtable_free(s->memtable);
+    memtable_free(s->immutable);
+    if (s->owns_cache) value_cache_free(s->cache);
     ranges_deinit(&s->flush.trash);
     mem_free(s->flush.wipe);
     parts_free(&s->flush.parts);
-    parts_free(&s->born);
+    parts_free(&s->split_parts);
     buf_deinit(&s->record);
     buf_deinit(&s->lo);
     buf_deinit(&s->hi);
@@ -121,23 +121,23 @@ void space_free(struct space *s)
     mem_free(s);
 }
 
-enum engine_result space_flushed_record(struct space *s, struct buf *record)
+enum engine_result layers_flushed_record(struct layers *s, struct buf *record)
 {
     return engine_get(s->engine, buf_bytes(&s->applied_key), true, record);
 }
 
-struct bytes space_record(const struct space *s)
+struct bytes layers_record(const struct layers *s)
 {
     return buf_bytes(&s->record);
 }
 
-void space_source(const struct space *s, struct io **io, struct engine **engine)
+void layers_get_backend(const struct layers *s, struct io **io, struct engine **engine)
 {
     *io = s->io;
     *engine = s->engine;
 }
 
-static bool in_range(const struct space *s, struct bytes key)
+static bool in_range(const struct layers *s, struct bytes key)
 {
     return bytes_compare(buf_bytes(&s->lo), key) <= 0 && bytes_compare(key, buf_bytes(&s->hi)) < 0;
 }
@@ -145,22 +145,22 @@ static bool in_range(const struct space *s, struct bytes key)
 /* ---- reading ---- */
 
 /* What the tables say of a key, a wipe counting as its deletion. NONE: ask the engine. */
-static enum table_found space_lookup(const struct space *s, struct bytes key, struct bytes *value,
+static enum memtable_result layers_lookup(const struct layers *s, struct bytes key, struct bytes *value,
                                      uint64_t *position)
 {
-    const struct table *layer[] = {s->recent, s->frozen};
+    const struct memtable *layer[] = {s->memtable, s->immutable};
     for (int i = 0; i < 2 && layer[i]; i++) {
-        enum table_found found = table_get(layer[i], key, value, position);
-        if (found != TABLE_NONE) return found;
-        *position = table_wiped(layer[i], ALL_VERSIONS);
-        if (*position) return TABLE_DELETED;
+        enum memtable_result found = memtable_get(layer[i], key, value, position);
+        if (found != MEMTABLE_NONE) return found;
+        *position = memtable_last_wipe(layer[i], ALL_VERSIONS);
+        if (*position) return MEMTABLE_DELETED;
     }
     *position = 0;
-    return TABLE_NONE;
+    return MEMTABLE_NONE;
 }
 
 /* The engine's answer, through the cache. */
-static enum engine_result space_get_engine(struct space *s, struct bytes key, bool block,
+static enum engine_result layers_get_engine(struct layers *s, struct bytes key, bool block,
                                            struct bytes *value)
 {
     switch (cache_get(s->cache, key, value)) {
@@ -179,174 +179,174 @@ static enum engine_result space_get_engine(struct space *s, struct bytes key, bo
     return result;
 }
 
-enum engine_result space_get_at(struct space *s, struct bytes key, bool block, struct bytes *value,
+enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block, struct bytes *value,
                                 uint64_t *position)
 {
     *value = (struct bytes){0};
-    switch (space_lookup(s, key, value, position)) {
-    case TABLE_VALUE: return ENGINE_FOUND;
-    case TABLE_DELETED: return ENGINE_ABSENT;
-    case TABLE_NONE: break;
+    switch (layers_lookup(s, key, value, position)) {
+    case MEMTABLE_VALUE: return ENGINE_FOUND;
+    case MEMTABLE_DELETED: return ENGINE_ABSENT;
+    case MEMTABLE_NONE: break;
     }
-    return space_get_engine(s, key, block, value);
+    return layers_get_engine(s, key, block, value);
 }
 
 /* Puts all layers that are visible at `upto` into a merge. */
-static void space_merge(const struct space *s, struct merge *m, uint64_t upto, bool block)
+static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint64_t upto, bool block)
 {
-    merge_add_table(m, s->recent, upto);
-    if (table_wiped(s->recent, upto)) return;
-    if (s->frozen) {
-        merge_add_table(m, s->frozen, upto);
-        if (table_wiped(s->frozen, upto)) return;
+    merge_iter_add_memtable(m, s->memtable, upto);
+    if (memtable_last_wipe(s->memtable, upto)) return;
+    if (s->immutable) {
+        merge_iter_add_memtable(m, s->immutable, upto);
+        if (memtable_last_wipe(s->immutable, upto)) return;
     }
-    merge_add_engine(m, s->engine, block);
+    merge_iter_add_engine(m, s->engine, block);
 }
 
 /* Ends the merge. */
-static enum engine_result merge_visit(struct merge *m,
+static enum engine_result merge_visit(struct merge_iter *m,
                                       bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                       void *ctx)
 {
     struct bytes key, value;
     enum engine_result result;
-    while ((result = merge_next(m, &key, &value)) == ENGINE_FOUND)
+    while ((result = merge_iter_next(m, &key, &value)) == ENGINE_FOUND)
         if (!each(ctx, key, value)) break;
-    merge_deinit(m);
+    merge_iter_deinit(m);
     return result;
 }
 
 /* `m` is made with its range; the rest as space_range. */
-static enum engine_result space_visit(struct space *s, struct merge *m, uint64_t upto, bool block,
+static enum engine_result layers_visit(struct layers *s, struct merge_iter *m, uint64_t upto, bool block,
                                       bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                       void *ctx)
 {
     ASSERT(m->hi.size > 0);
     if (bytes_compare(m->lo, m->hi) >= 0) return ENGINE_ABSENT;
-    space_merge(s, m, upto, block);
+    merge_add_layers(s, m, upto, block);
     return merge_visit(m, each, ctx);
 }
 
-enum engine_result space_range(struct space *s, struct bytes lo, struct bytes hi, bool reverse,
+enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes hi, bool reverse,
                                bool block,
                                bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                void *ctx)
 {
-    struct merge m;
-    merge_init(&m, lo, hi, reverse);
-    return space_visit(s, &m, ALL_VERSIONS, block, each, ctx);
+    struct merge_iter m;
+    merge_iter_init(&m, lo, hi, reverse);
+    return layers_visit(s, &m, ALL_VERSIONS, block, each, ctx);
 }
 
 enum engine_result
-space_range_applied(struct space *s, struct bytes lo, struct bytes hi, bool block,
+layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool block,
                     bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
-    struct merge m;
-    merge_init(&m, lo, hi, false);
-    return space_visit(s, &m, s->applied, block, each, ctx);
+    struct merge_iter m;
+    merge_iter_init(&m, lo, hi, false);
+    return layers_visit(s, &m, s->applied, block, each, ctx);
 }
 
 /* ---- kept states ---- */
 
-struct space_pin {
+struct layers_pin {
     struct engine *engine;
-    struct engine_snap *snap;
-    struct table *recent, *frozen; /* NULL: none */
+    struct engine_snapshot *snap;
+    struct memtable *memtable, *immutable; /* NULL: none */
     bool copied;                   /* recent is its own */
     bool wiped[2];                 /* what lies below recent, or frozen, is hidden */
     uint64_t upto;
 };
 
-struct space_pin *space_pin_new(struct space *s)
+struct layers_pin *layers_pin_new(struct layers *s)
 {
-    struct space_pin *p = mem_alloc(sizeof *p);
-    *p = (struct space_pin){.engine = s->engine, .upto = s->applied, .frozen = s->frozen};
-    if (table_has_applied(s->recent)) p->recent = s->recent;
-    if (p->recent) table_keep(p->recent, p->upto);
-    if (p->frozen) table_keep(p->frozen, p->upto);
-    p->wiped[0] = p->recent && table_wiped(p->recent, p->upto);
-    p->wiped[1] = p->frozen && table_wiped(p->frozen, p->upto);
-    p->snap = engine_snap_new(s->engine);
+    struct layers_pin *p = mem_alloc(sizeof *p);
+    *p = (struct layers_pin){.engine = s->engine, .upto = s->applied, .immutable = s->immutable};
+    if (memtable_has_applied(s->memtable)) p->memtable = s->memtable;
+    if (p->memtable) memtable_pin(p->memtable, p->upto);
+    if (p->immutable) memtable_pin(p->immutable, p->upto);
+    p->wiped[0] = p->memtable && memtable_last_wipe(p->memtable, p->upto);
+    p->wiped[1] = p->immutable && memtable_last_wipe(p->immutable, p->upto);
+    p->snap = engine_snapshot_new(s->engine);
     return p;
 }
 
-void space_pin_free(struct space_pin *p)
+void layers_pin_free(struct layers_pin *p)
 {
     if (!p) return;
     if (p->copied)
-        table_free(p->recent);
-    else if (p->recent)
-        table_unkeep(p->recent, p->upto);
-    if (p->frozen) table_unkeep(p->frozen, p->upto);
-    engine_snap_free(p->engine, p->snap);
+        memtable_free(p->memtable);
+    else if (p->memtable)
+        memtable_unpin(p->memtable, p->upto);
+    if (p->immutable) memtable_unpin(p->immutable, p->upto);
+    engine_snapshot_free(p->engine, p->snap);
     mem_free(p);
 }
 
 /* What is seen of a table at a position, as a table of its own. It has no wipe. */
-static struct table *table_copy(const struct table *t, uint64_t upto)
+static struct memtable *memtable_copy(const struct memtable *t, uint64_t upto)
 {
-    struct table *copy = table_new(0);
-    struct table_cursor c;
+    struct memtable *copy = memtable_new(0);
+    struct memtable_cursor c;
     struct bytes key, value;
-    enum table_found found;
-    table_seek(t, (struct bytes){0}, upto, &c);
-    while ((found = table_next(&c, &key, &value)) != TABLE_NONE) {
-        if (found == TABLE_VALUE)
-            table_put(copy, upto, key, value);
+    enum memtable_result found;
+    memtable_seek(t, (struct bytes){0}, upto, &c);
+    while ((found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE) {
+        if (found == MEMTABLE_VALUE)
+            memtable_put(copy, upto, key, value);
         else
-            table_del(copy, upto, key);
+            memtable_del(copy, upto, key);
     }
-    table_set_applied(copy, upto);
-    table_freeze(copy);
+    memtable_set_applied(copy, upto);
+    memtable_freeze(copy);
     return copy;
 }
 
-bool space_pin_settle(struct space_pin *p)
+bool layers_pin_detach(struct layers_pin *p)
 {
-    if (!p->recent || table_is_frozen(p->recent)) return true;
-    if (table_bytes(p->recent) > SPACE_PIN_COPY || p->wiped[0]) return false;
-    struct table *copy = table_copy(p->recent, p->upto);
-    table_unkeep(p->recent, p->upto);
-    p->recent = copy;
+    if (!p->memtable || memtable_is_frozen(p->memtable)) return true;
+    if (memtable_bytes(p->memtable) > LAYERS_PIN_COPY_MAX || p->wiped[0]) return false;
+    struct memtable *copy = memtable_copy(p->memtable, p->upto);
+    memtable_unpin(p->memtable, p->upto);
+    p->memtable = copy;
     p->copied = true;
     return true;
 }
 
 /* Returns false if a wipe hides the engine. */
-static bool pin_merge_tables(const struct space_pin *p, struct merge *m)
+static bool pin_merge_memtables(const struct layers_pin *p, struct merge_iter *m)
 {
-    const struct table *layer[] = {p->recent, p->frozen};
+    const struct memtable *layer[] = {p->memtable, p->immutable};
     for (int i = 0; i < 2; i++) {
         if (!layer[i]) continue;
-        merge_add_kept(m, layer[i], p->upto);
+        merge_iter_add_pinned(m, layer[i], p->upto);
         if (p->wiped[i]) return false;
     }
     return true;
 }
 
 enum engine_result
-space_pin_fetch_range(const struct space_pin *p, struct bytes lo, struct bytes hi,
+layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
                       bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
-    struct merge m;
+    struct merge_iter m;
     if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
-    merge_init(&m, lo, hi, false);
-    if (pin_merge_tables(p, &m)) merge_add_engine(&m, p->engine, true);
+    merge_iter_init(&m, lo, hi, false);
+    if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, true);
     return merge_visit(&m, each, ctx);
 }
 
-enum engine_result space_pin_range(const struct space_pin *p, struct bytes lo, struct bytes hi,
+enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
                                    bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                    void *ctx)
 {
-    struct merge m;
+    struct merge_iter m;
     if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
-    merge_init(&m, lo, hi, false);
-    if (pin_merge_tables(p, &m)) merge_add_snap(&m, p->engine, p->snap);
+    merge_iter_init(&m, lo, hi, false);
+    if (pin_merge_memtables(p, &m)) merge_iter_add_snapshot(&m, p->engine, p->snap);
     return merge_visit(&m, each, ctx);
 }
 
-static enum engine_result pin_get_engine(const struct space_pin *p, struct engine_iter **scan,
+static enum engine_result pin_get_engine(const struct layers_pin *p, struct engine_iter **scan,
                                          struct bytes lo, struct bytes hi, struct bytes key,
                                          struct bytes *value)
 {
@@ -360,76 +360,76 @@ static enum engine_result pin_get_engine(const struct space_pin *p, struct engin
 }
 
 /* As space_lookup. */
-static enum table_found pin_lookup(const struct space_pin *p, struct bytes key, struct bytes *value)
+static enum memtable_result pin_lookup(const struct layers_pin *p, struct bytes key, struct bytes *value)
 {
-    const struct table *layer[] = {p->recent, p->frozen};
+    const struct memtable *layer[] = {p->memtable, p->immutable};
     for (int i = 0; i < 2; i++) {
-        struct table_cursor c;
+        struct memtable_cursor c;
         struct bytes at;
         if (!layer[i]) continue;
-        table_seek_kept(layer[i], key, p->upto, &c);
-        enum table_found found = table_next(&c, &at, value);
-        if (found != TABLE_NONE && bytes_equal(at, key)) return found;
-        if (p->wiped[i]) return TABLE_DELETED;
+        memtable_seek_pinned(layer[i], key, p->upto, &c);
+        enum memtable_result found = memtable_next(&c, &at, value);
+        if (found != MEMTABLE_NONE && bytes_equal(at, key)) return found;
+        if (p->wiped[i]) return MEMTABLE_DELETED;
     }
-    return TABLE_NONE;
+    return MEMTABLE_NONE;
 }
 
-enum engine_result space_pin_get(const struct space_pin *p, struct engine_iter **scan,
+enum engine_result layers_pin_get(const struct layers_pin *p, struct engine_iter **scan,
                                  struct bytes lo, struct bytes hi, struct bytes key,
                                  struct bytes *value)
 {
-    enum table_found found = pin_lookup(p, key, value);
-    if (found == TABLE_NONE) return pin_get_engine(p, scan, lo, hi, key, value);
-    return found == TABLE_VALUE ? ENGINE_FOUND : ENGINE_ABSENT;
+    enum memtable_result found = pin_lookup(p, key, value);
+    if (found == MEMTABLE_NONE) return pin_get_engine(p, scan, lo, hi, key, value);
+    return found == MEMTABLE_VALUE ? ENGINE_FOUND : ENGINE_ABSENT;
 }
 
-enum engine_result space_pin_fetch(const struct space_pin *p, struct bytes key, struct buf *value)
+enum engine_result layers_pin_fetch(const struct layers_pin *p, struct bytes key, struct buf *value)
 {
-    struct bytes recent;
-    enum table_found found = pin_lookup(p, key, &recent);
-    if (found == TABLE_NONE) return p->engine->ops->get_at(p->engine, p->snap, key, value);
+    struct bytes in_memory;
+    enum memtable_result found = pin_lookup(p, key, &in_memory);
+    if (found == MEMTABLE_NONE) return p->engine->ops->get_at(p->engine, p->snap, key, value);
     buf_clear(value);
-    if (found == TABLE_DELETED) return ENGINE_ABSENT;
-    buf_append_bytes(value, recent);
+    if (found == MEMTABLE_DELETED) return ENGINE_ABSENT;
+    buf_append_bytes(value, in_memory);
     return ENGINE_FOUND;
 }
 
-void space_pin_end(const struct space_pin *p, struct engine_iter *scan)
+void layers_pin_scan_end(const struct layers_pin *p, struct engine_iter *scan)
 {
     if (scan) engine_iter_free(p->engine, scan);
 }
 
 /* ---- data in the engine that the recent table shadows ---- */
 
-struct space_shadow {
-    struct space_pin *pin;
+struct layers_shadow {
+    struct layers_pin *pin;
     struct buf lo, hi;
     struct ranges trash; /* the prefixes are borrowed from the pinned table */
 };
 
-struct space_shadow *space_shadow_new(struct space *s)
+struct layers_shadow *layers_shadow_new(struct layers *s)
 {
-    struct space_shadow *h = mem_zalloc(sizeof *h);
-    h->pin = space_pin_new(s);
+    struct layers_shadow *h = mem_zalloc(sizeof *h);
+    h->pin = layers_pin_new(s);
     h->lo = buf_copy(buf_bytes(&s->lo));
     h->hi = buf_copy(buf_bytes(&s->hi));
-    if (h->pin->recent) ranges_add_trash(&h->trash, s->recent, s->applied);
+    if (h->pin->memtable) ranges_add_trash(&h->trash, s->memtable, s->applied);
     return h;
 }
 
 /* Deleted keys, and keys that were overwritten with shorter values. */
-static uint64_t shadow_of_keys(const struct space_pin *p, struct bytes lo, uint64_t stride)
+static uint64_t shadow_of_keys(const struct layers_pin *p, struct bytes lo, uint64_t stride)
 {
-    struct table_cursor c;
+    struct memtable_cursor c;
     struct bytes key, value;
     struct buf stored = {0};
     uint64_t bytes = 0;
-    table_seek_kept(p->recent, lo, p->upto, &c);
-    for (enum table_found found; (found = table_next(&c, &key, &value)) != TABLE_NONE;) {
+    memtable_seek_pinned(p->memtable, lo, p->upto, &c);
+    for (enum memtable_result found; (found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE;) {
         if (hash64(key, 2) % stride != 0) continue;
         if (engine_get(p->engine, key, true, &stored) != ENGINE_FOUND) continue;
-        if (found == TABLE_DELETED)
+        if (found == MEMTABLE_DELETED)
             bytes += key.size + stored.size;
         else if (stored.size > value.size)
             bytes += stored.size - value.size;
@@ -438,10 +438,10 @@ static uint64_t shadow_of_keys(const struct space_pin *p, struct bytes lo, uint6
     return bytes * stride;
 }
 
-uint64_t space_shadow_estimate(struct space_shadow *h, uint64_t stride)
+uint64_t layers_shadow_estimate(struct layers_shadow *h, uint64_t stride)
 {
     struct engine *e = h->pin->engine;
-    if (!h->pin->recent) return 0;
+    if (!h->pin->memtable) return 0;
     if (h->pin->wiped[0]) return e->ops->range_bytes(e, buf_bytes(&h->lo), buf_bytes(&h->hi));
     uint64_t bytes = shadow_of_keys(h->pin, buf_bytes(&h->lo), stride);
     ranges_sort(&h->trash);
@@ -451,45 +451,45 @@ uint64_t space_shadow_estimate(struct space_shadow *h, uint64_t stride)
     return bytes;
 }
 
-void space_shadow_free(struct space_shadow *h)
+void layers_shadow_free(struct layers_shadow *h)
 {
     if (!h) return;
     ranges_deinit(&h->trash);
-    space_pin_free(h->pin);
+    layers_pin_free(h->pin);
     buf_deinit(&h->lo);
     buf_deinit(&h->hi);
     mem_free(h);
 }
 
 /* Engine keys that a walk over [lo, hi) may have to step over because a table deleted them. */
-static uint64_t space_hidden(const struct space *s, struct bytes lo, struct bytes hi)
+static uint64_t count_tombstones(const struct layers *s, struct bytes lo, struct bytes hi)
 {
     uint64_t hidden = 0;
-    const struct table *layer[] = {s->recent, s->frozen};
+    const struct memtable *layer[] = {s->memtable, s->immutable};
     for (int i = 0; i < 2 && layer[i]; i++) {
-        struct table_cursor c;
+        struct memtable_cursor c;
         struct bytes key, value;
-        enum table_found found;
-        table_seek(layer[i], lo, ALL_VERSIONS, &c);
-        while ((found = table_next(&c, &key, &value)) != TABLE_NONE && bytes_compare(key, hi) < 0)
-            hidden += found == TABLE_DELETED;
+        enum memtable_result found;
+        memtable_seek(layer[i], lo, ALL_VERSIONS, &c);
+        while ((found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE && bytes_compare(key, hi) < 0)
+            hidden += found == MEMTABLE_DELETED;
     }
     return hidden;
 }
 
-static void fetch_more(struct space_fetch *f)
+static void fetch_extra_keys(struct layers_fetch *f)
 {
-    struct reader more = reader_of(buf_bytes(&f->more));
+    struct reader more = reader_of(buf_bytes(&f->extra_keys));
     struct buf value = {0};
-    while (reader_left(&more)) (void)engine_get(f->engine, reader_blob(&more), true, &value);
+    while (reader_remaining(&more)) (void)engine_get(f->engine, reader_blob(&more), true, &value);
     buf_deinit(&value);
 }
 
 static void fetch_run(void *ctx)
 {
-    struct space_fetch *f = ctx;
+    struct layers_fetch *f = ctx;
     struct bytes lo = buf_bytes(&f->lo), hi = buf_bytes(&f->hi), key, value;
-    fetch_more(f);
+    fetch_extra_keys(f);
     if (hi.size == 0) {
         f->result = engine_get(f->engine, lo, true, &f->value);
         return;
@@ -505,28 +505,28 @@ static void fetch_run(void *ctx)
 
 static void fetch_done(void *ctx)
 {
-    struct space_fetch *f = ctx;
-    if (f->ticket && f->result != ENGINE_E_IO)
-        cache_fill_reserved(f->cache, f->ticket, buf_bytes(&f->lo), buf_bytes(&f->value),
+    struct layers_fetch *f = ctx;
+    if (f->reservation && f->result != ENGINE_E_IO)
+        cache_fill_reserved(f->cache, f->reservation, buf_bytes(&f->lo), buf_bytes(&f->value),
                             f->result == ENGINE_ABSENT);
     buf_deinit(&f->value);
     f->done(f->ctx, f);
 }
 
-void space_fetch(struct space *s, struct space_fetch *f)
+void layers_fetch(struct layers *s, struct layers_fetch *f)
 {
     struct bytes lo = buf_bytes(&f->lo), hi = buf_bytes(&f->hi), value;
     uint64_t position;
     f->engine = s->engine;
-    f->cache = s->cache_own ? NULL : s->cache;
-    f->ticket = 0;
+    f->cache = s->owns_cache ? NULL : s->cache;
+    f->reservation = 0;
     f->value = (struct buf){0};
     f->keys_max = UINT64_MAX - 1;
     if (hi.size == 0) {
-        if (f->cache && space_lookup(s, lo, &value, &position) == TABLE_NONE)
-            f->ticket = cache_reserve(f->cache, lo);
+        if (f->cache && layers_lookup(s, lo, &value, &position) == MEMTABLE_NONE)
+            f->reservation = cache_reserve(f->cache, lo);
     } else if (f->limit) {
-        f->keys_max = f->limit + space_hidden(s, lo, hi);
+        f->keys_max = f->limit + count_tombstones(s, lo, hi);
     }
     f->work = (struct io_work){.run = fetch_run, .done = fetch_done, .ctx = f};
     io_work(s->io, &f->work);
@@ -535,67 +535,67 @@ void space_fetch(struct space *s, struct space_fetch *f)
 /* ---- writing ---- */
 
 /* Every change ends the borrowing of what was read from this space. */
-static void space_change(struct space *s)
+static void end_borrowing(struct layers *s)
 {
-    if (s->cache_own) space_cache_turn(s->cache);
+    if (s->owns_cache) value_cache_end_iteration(s->cache);
 }
 
-void space_put(struct space *s, uint64_t position, struct bytes key, struct bytes value)
-{
-    ASSERT(in_range(s, key));
-    table_put(s->recent, position, key, value);
-    cache_forget(s->cache, key);
-    space_change(s);
-}
-
-void space_del(struct space *s, uint64_t position, struct bytes key)
+void layers_put(struct layers *s, uint64_t position, struct bytes key, struct bytes value)
 {
     ASSERT(in_range(s, key));
-    table_del(s->recent, position, key);
-    cache_forget(s->cache, key);
-    space_change(s);
+    memtable_put(s->memtable, position, key, value);
+    cache_invalidate(s->cache, key);
+    end_borrowing(s);
 }
 
-void space_wipe(struct space *s, uint64_t position)
+void layers_del(struct layers *s, uint64_t position, struct bytes key)
 {
-    table_wipe(s->recent, position);
-    cache_forget_range(s->cache, buf_bytes(&s->lo), buf_bytes(&s->hi));
-    space_change(s);
+    ASSERT(in_range(s, key));
+    memtable_del(s->memtable, position, key);
+    cache_invalidate(s->cache, key);
+    end_borrowing(s);
 }
 
-void space_trash(struct space *s, uint64_t position, struct bytes prefix)
+void layers_wipe(struct layers *s, uint64_t position)
+{
+    memtable_wipe(s->memtable, position);
+    cache_invalidate_range(s->cache, buf_bytes(&s->lo), buf_bytes(&s->hi));
+    end_borrowing(s);
+}
+
+void layers_trash(struct layers *s, uint64_t position, struct bytes prefix)
 {
     ASSERT(in_range(s, prefix));
-    table_trash(s->recent, position, prefix);
-    space_change(s);
+    memtable_trash(s->memtable, position, prefix);
+    end_borrowing(s);
 }
 
-void space_set_applied(struct space *s, uint64_t position)
+void layers_set_applied(struct layers *s, uint64_t position)
 {
     ASSERT(position >= s->applied);
     s->applied = position;
-    table_set_applied(s->recent, position);
+    memtable_set_applied(s->memtable, position);
 }
 
-void space_drop_pending(struct space *s)
+void layers_drop_pending(struct layers *s)
 {
-    table_drop_pending(s->recent);
-    space_change(s);
+    memtable_drop_pending(s->memtable);
+    end_borrowing(s);
 }
 
 /* ---- flushing ---- */
 
-size_t space_recent_bytes(const struct space *s)
+size_t layers_memtable_bytes(const struct layers *s)
 {
-    return table_bytes(s->recent);
+    return memtable_bytes(s->memtable);
 }
 
-size_t space_memory(const struct space *s)
+size_t layers_memory(const struct layers *s)
 {
-    return table_bytes(s->recent) + (s->frozen ? table_bytes(s->frozen) : 0);
+    return memtable_bytes(s->memtable) + (s->immutable ? memtable_bytes(s->immutable) : 0);
 }
 
-bool space_flushing(const struct space *s)
+bool layers_flushing(const struct layers *s)
 {
     return s->flush.running;
 }
@@ -614,11 +614,11 @@ static bool flush_wiped(const struct flush *f, struct bytes key)
 /* The frozen table's keys in order, then the records, which sort behind every group's keys. */
 static bool flush_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
-    struct space *s = ctx;
+    struct layers *s = ctx;
     struct flush *f = &s->flush;
-    enum table_found found;
-    while ((found = table_next(&f->cursor, key, value)) != TABLE_NONE) {
-        *deleted = found == TABLE_DELETED;
+    enum memtable_result found;
+    while ((found = memtable_next(&f->cursor, key, value)) != MEMTABLE_NONE) {
+        *deleted = found == MEMTABLE_DELETED;
         if (*deleted && flush_wiped(f, *key)) continue; /* the wipe deletes it in the engine */
         if (!ranges_cover(&f->trash, &f->trash_at, *key)) return true;
     }
@@ -632,13 +632,13 @@ static bool flush_next(void *ctx, struct bytes *key, struct bytes *value, bool *
 
 static void flush_run(void *ctx)
 {
-    struct space *s = ctx;
+    struct layers *s = ctx;
     s->flush.error = engine_ingest(s->engine, &s->flush.source);
-    if (MUTANT(MUTANT_FLUSH_TRUSTED)) s->flush.error = 0;
+    if (MUTANT(MUTANT_FLUSH_FAILURE_IGNORED)) s->flush.error = 0;
 }
 
 /* The engine has the frozen table, and its records. */
-static void flush_landed(struct space *s)
+static void flush_succeeded(struct layers *s)
 {
     struct flush *f = &s->flush;
     for (size_t i = 0; i < f->parts.count; i++) {
@@ -648,20 +648,20 @@ static void flush_landed(struct space *s)
         buf_append_bytes(&s->record, buf_bytes(&p->record));
     }
     parts_free(&f->parts);
-    table_free(s->frozen);
-    s->frozen = NULL;
-    space_change(s);
+    memtable_free(s->immutable);
+    s->immutable = NULL;
+    end_borrowing(s);
 }
 
 static void flush_done(void *ctx)
 {
-    struct space *s = ctx;
-    ASSERT(s->flush.running && s->frozen);
+    struct layers *s = ctx;
+    ASSERT(s->flush.running && s->immutable);
     s->flush.running = false;
     ranges_deinit(&s->flush.trash);
     mem_free(s->flush.wipe);
     s->flush.wipe = NULL;
-    if (s->flush.error == 0) flush_landed(s);
+    if (s->flush.error == 0) flush_succeeded(s);
     s->flushed(s->ctx, s->flush.position, s->flush.error);
 }
 
@@ -671,19 +671,19 @@ static int part_compare(const void *a, const void *b)
                          buf_bytes(&((const struct part *)b)->record_key));
 }
 
-static void space_freeze(struct space *s, struct bytes record)
+static void layers_freeze(struct layers *s, struct bytes record)
 {
     struct parts *parts = &s->flush.parts;
-    s->frozen = s->recent;
-    s->recent = table_split_pending(s->frozen);
+    s->immutable = s->memtable;
+    s->memtable = memtable_split_pending(s->immutable);
     s->flush.position = s->applied;
     ASSERT(parts->count == 0);
-    *parts = s->born;
-    s->born = (struct parts){0};
-    parts_add(parts, &s->lo, &s->hi, table_wiped(s->frozen, ALL_VERSIONS) != 0,
+    *parts = s->split_parts;
+    s->split_parts = (struct parts){0};
+    parts_add(parts, &s->lo, &s->hi, memtable_last_wipe(s->immutable, ALL_VERSIONS) != 0,
               buf_bytes(&s->applied_key), record);
     qsort(parts->list, parts->count, sizeof *parts->list, part_compare);
-    space_change(s);
+    end_borrowing(s);
 }
 
 /* What the engine deletes before it takes the table. */
@@ -701,100 +701,100 @@ static void flush_make_wipe(struct flush *f)
     f->source.wipe_count = count;
 }
 
-static void flush_start(struct space *s)
+static void flush_start(struct layers *s)
 {
     struct flush *f = &s->flush;
-    ASSERT(!f->running && !table_has_pending(s->frozen));
+    ASSERT(!f->running && !memtable_has_pending(s->immutable));
     f->running = true;
     f->part_at = f->trash_at = 0;
-    ranges_add_trash(&f->trash, s->frozen, ALL_VERSIONS);
+    ranges_add_trash(&f->trash, s->immutable, ALL_VERSIONS);
     ranges_sort(&f->trash);
     f->source = (struct engine_source){.next = flush_next, .ctx = s};
     flush_make_wipe(f);
-    table_seek(s->frozen, buf_bytes(&s->lo), ALL_VERSIONS, &f->cursor);
+    memtable_seek(s->immutable, buf_bytes(&s->lo), ALL_VERSIONS, &f->cursor);
     f->work = (struct io_work){.run = flush_run, .done = flush_done, .ctx = s};
     io_work(s->io, &f->work);
 }
 
-bool space_flush(struct space *s, uint64_t applied, struct bytes record)
+bool layers_flush(struct layers *s, uint64_t applied, struct bytes record)
 {
-    space_set_applied(s, applied);
+    layers_set_applied(s, applied);
     if (s->flush.running) return false;
-    if (!s->frozen) {
-        if (s->flush.position == applied && !table_has_applied(s->recent)) return false;
-        space_freeze(s, record);
+    if (!s->immutable) {
+        if (s->flush.position == applied && !memtable_has_applied(s->memtable)) return false;
+        layers_freeze(s, record);
     }
     flush_start(s);
     return true;
 }
 
-void space_narrow(struct space *s, struct bytes at, struct bytes record_key, struct bytes record)
+void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, struct bytes record)
 {
     struct buf lo = {0};
     ASSERT(bytes_compare(buf_bytes(&s->lo), at) < 0 && in_range(s, at));
-    ASSERT(!table_has_pending(s->recent) && !bytes_equal(record_key, buf_bytes(&s->applied_key)));
+    ASSERT(!memtable_has_pending(s->memtable) && !bytes_equal(record_key, buf_bytes(&s->applied_key)));
     buf_append_bytes(&lo, at);
-    parts_add(&s->born, &lo, &s->hi, table_wiped(s->recent, ALL_VERSIONS) != 0, record_key, record);
-    table_narrow(s->recent, at);
+    parts_add(&s->split_parts, &lo, &s->hi, memtable_last_wipe(s->memtable, ALL_VERSIONS) != 0, record_key, record);
+    memtable_narrow(s->memtable, at);
     buf_deinit(&s->hi);
     s->hi = lo;
-    space_change(s);
+    end_borrowing(s);
 }
 
-bool space_wiped(const struct space *s)
+bool layers_has_wipe(const struct layers *s)
 {
-    return table_wiped(s->recent, ALL_VERSIONS) ||
-           (s->frozen && table_wiped(s->frozen, ALL_VERSIONS));
+    return memtable_last_wipe(s->memtable, ALL_VERSIONS) ||
+           (s->immutable && memtable_last_wipe(s->immutable, ALL_VERSIONS));
 }
 
-void space_widen(struct space *s, struct bytes new_hi, struct bytes record_key, struct bytes record)
+void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key, struct bytes record)
 {
     const struct buf none = {0};
     ASSERT(bytes_compare(buf_bytes(&s->hi), new_hi) < 0);
     ASSERT(bytes_compare(new_hi, buf_bytes(&s->applied_key)) <= 0);
-    ASSERT(!space_wiped(s) && !table_has_pending(s->recent));
-    parts_add(&s->born, &none, &none, false, record_key, record);
+    ASSERT(!layers_has_wipe(s) && !memtable_has_pending(s->memtable));
+    parts_add(&s->split_parts, &none, &none, false, record_key, record);
     buf_clear(&s->hi);
     buf_append_bytes(&s->hi, new_hi);
-    space_change(s);
+    end_borrowing(s);
 }
 
-bool space_narrowed(const struct space *s)
+bool layers_has_unflushed_split(const struct layers *s)
 {
-    return s->born.count > 0 || s->flush.parts.count > 1;
+    return s->split_parts.count > 0 || s->flush.parts.count > 1;
 }
 
 /* ---- checks ---- */
 
-enum engine_result space_digest(struct space *s, uint64_t *digest, uint64_t *keys)
+enum engine_result layers_digest(struct layers *s, uint64_t *digest, uint64_t *keys)
 {
     struct ranges trash = {0};
-    ranges_add_trash(&trash, s->recent, s->applied);
-    if (s->frozen) ranges_add_trash(&trash, s->frozen, s->applied);
+    ranges_add_trash(&trash, s->memtable, s->applied);
+    if (s->immutable) ranges_add_trash(&trash, s->immutable, s->applied);
     ranges_sort(&trash);
 
-    struct merge m;
+    struct merge_iter m;
     struct bytes key, value;
     size_t trash_at = 0;
     *digest = *keys = 0;
-    merge_init(&m, buf_bytes(&s->lo), buf_bytes(&s->hi), false);
-    space_merge(s, &m, s->applied, true);
+    merge_iter_init(&m, buf_bytes(&s->lo), buf_bytes(&s->hi), false);
+    merge_add_layers(s, &m, s->applied, true);
     enum engine_result result;
-    while ((result = merge_next(&m, &key, &value)) == ENGINE_FOUND) {
+    while ((result = merge_iter_next(&m, &key, &value)) == ENGINE_FOUND) {
         if (ranges_cover(&trash, &trash_at, key)) continue;
         *digest += hash64(value, hash64(key, 0));
         ++*keys;
     }
-    merge_deinit(&m);
+    merge_iter_deinit(&m);
     ranges_deinit(&trash);
     return result == ENGINE_ABSENT ? ENGINE_FOUND : result;
 }
 
-void space_check(const struct space *s)
+void layers_check(const struct layers *s)
 {
-    table_check(s->recent);
-    ASSERT(!s->flush.running || s->frozen);
-    if (!s->frozen) return;
-    table_check(s->frozen);
-    ASSERT(!table_has_pending(s->frozen) && s->flush.position <= s->applied);
+    memtable_check(s->memtable);
+    ASSERT(!s->flush.running || s->immutable);
+    if (!s->immutable) return;
+    memtable_check(s->immutable);
+    ASSERT(!memtable_has_pending(s->immutable) && s->flush.position <= s->applied);
 }

@@ -20,44 +20,44 @@ struct marks {
     size_t count, capacity;
 };
 
-struct table {
-    struct tree tree;
+struct memtable {
+    struct btree tree;
     struct slab slab;
     uint64_t applied, last;  /* last: the highest position written */
-    struct record **pending; /* in the order of the calls: [pending_first, pending_end) */
+    struct btree_record **pending; /* in the order of the calls: [pending_first, pending_end) */
     size_t pending_first, pending_end, pending_capacity;
     struct marks wipes, trash; /* positions never fall; of applied wipes only the newest is kept */
     struct buf hi;             /* not empty: wipes concern keys below it (table_narrow) */
-    uint64_t *kept;            /* positions that are read, in no order */
-    size_t kept_count;
-    bool frozen, disowned;
-    bool ever_kept;        /* versions that nobody reads any more may be left */
-    pthread_mutex_t guard; /* of tree, chains and `frozen`, while a position is kept */
+    uint64_t *pins;            /* positions that are read, in no order */
+    size_t pin_count;
+    bool frozen, released;
+    bool ever_pinned;        /* versions that nobody reads any more may be left */
+    pthread_mutex_t mutex; /* of tree, chains and `frozen`, while a position is kept */
     uint64_t changes;      /* so often they were changed then */
 };
 
-static void change_begin(struct table *t)
+static void change_begin(struct memtable *t)
 {
-    if (t->kept_count) pthread_mutex_lock(&t->guard), t->changes++;
+    if (t->pin_count) pthread_mutex_lock(&t->mutex), t->changes++;
 }
 
-static void change_end(struct table *t)
+static void change_end(struct memtable *t)
 {
-    if (t->kept_count) pthread_mutex_unlock(&t->guard);
+    if (t->pin_count) pthread_mutex_unlock(&t->mutex);
 }
 
-void table_freeze(struct table *t)
+void memtable_freeze(struct memtable *t)
 {
     change_begin(t);
     t->frozen = true;
     change_end(t);
 }
 
-struct table *table_new(uint64_t applied)
+struct memtable *memtable_new(uint64_t applied)
 {
-    struct table *t = mem_zalloc(sizeof *t);
+    struct memtable *t = mem_zalloc(sizeof *t);
     slab_init(&t->slab);
-    pthread_mutex_init(&t->guard, NULL);
+    pthread_mutex_init(&t->mutex, NULL);
     t->tree.slab = &t->slab;
     t->applied = t->last = applied;
     return t;
@@ -109,45 +109,45 @@ static void marks_deinit(struct marks *m)
     mem_free(m->list);
 }
 
-static void table_end(struct table *t)
+static void memtable_free_if_unused(struct memtable *t)
 {
-    if (!t->disowned || t->kept_count) return;
+    if (!t->released || t->pin_count) return;
     marks_deinit(&t->wipes);
     marks_deinit(&t->trash);
     buf_deinit(&t->hi);
     mem_free(t->pending);
-    mem_free(t->kept);
+    mem_free(t->pins);
     slab_deinit(&t->slab);
-    pthread_mutex_destroy(&t->guard);
+    pthread_mutex_destroy(&t->mutex);
     mem_free(t);
 }
 
-void table_free(struct table *t)
+void memtable_free(struct memtable *t)
 {
     if (!t) return;
-    table_freeze(t);
-    t->disowned = true;
-    table_end(t);
+    memtable_freeze(t);
+    t->released = true;
+    memtable_free_if_unused(t);
 }
 
-void table_keep(struct table *t, uint64_t position)
+void memtable_pin(struct memtable *t, uint64_t position)
 {
     ASSERT(position >= t->applied || t->frozen);
-    t->kept = mem_realloc(t->kept, (t->kept_count + 1) * sizeof *t->kept);
-    t->kept[t->kept_count++] = position;
-    t->ever_kept = true;
+    t->pins = mem_realloc(t->pins, (t->pin_count + 1) * sizeof *t->pins);
+    t->pins[t->pin_count++] = position;
+    t->ever_pinned = true;
 }
 
-void table_unkeep(struct table *t, uint64_t position)
+void memtable_unpin(struct memtable *t, uint64_t position)
 {
     size_t i = 0;
-    while (i < t->kept_count && t->kept[i] != position) i++;
-    ASSERT(i < t->kept_count);
-    t->kept[i] = t->kept[--t->kept_count];
-    table_end(t);
+    while (i < t->pin_count && t->pins[i] != position) i++;
+    ASSERT(i < t->pin_count);
+    t->pins[i] = t->pins[--t->pin_count];
+    memtable_free_if_unused(t);
 }
 
-bool table_is_frozen(const struct table *t)
+bool memtable_is_frozen(const struct memtable *t)
 {
     return t->frozen;
 }
@@ -156,61 +156,61 @@ bool table_is_frozen(const struct table *t)
 
 static size_t record_bytes(bool has_older, size_t key_size, size_t value_size)
 {
-    return sizeof(struct record) + (has_older ? sizeof(void *) : 0) + key_size + value_size;
+    return sizeof(struct btree_record) + (has_older ? sizeof(void *) : 0) + key_size + value_size;
 }
 
-static struct record *record_older(const struct record *r)
+static struct btree_record *record_older(const struct btree_record *r)
 {
-    struct record *older = NULL;
+    struct btree_record *older = NULL;
     if (r->has_older) memcpy(&older, r + 1, sizeof(void *));
     return older;
 }
 
-static void record_set_older(struct record *r, struct record *older)
+static void record_set_older(struct btree_record *r, struct btree_record *older)
 {
     ASSERT(r->has_older);
     memcpy(r + 1, &older, sizeof(void *));
 }
 
-static struct record *record_new(struct table *t, uint64_t position, struct bytes key,
-                                 struct bytes value, bool deleted, struct record *older)
+static struct btree_record *record_new(struct memtable *t, uint64_t position, struct bytes key,
+                                 struct bytes value, bool deleted, struct btree_record *older)
 {
     ASSERT(key.size < 1u << 30 && value.size <= UINT32_MAX);
-    struct record *r = slab_alloc(&t->slab, record_bytes(older, key.size, value.size));
-    *r = (struct record){.position = position,
+    struct btree_record *r = slab_alloc(&t->slab, record_bytes(older, key.size, value.size));
+    *r = (struct btree_record){.position = position,
                          .value_size = (uint32_t)value.size,
                          .key_size = (uint32_t)key.size & 0x3fffffff,
                          .has_older = older != NULL,
                          .deleted = deleted};
     if (older) record_set_older(r, older);
-    uint8_t *at = record_key_at(r);
+    uint8_t *at = btree_record_key_at(r);
     if (key.size) memcpy(at, key.data, key.size);
     if (value.size) memcpy(at + key.size, value.data, value.size);
     return r;
 }
 
-static void record_free(struct table *t, struct record *r)
+static void record_free(struct memtable *t, struct btree_record *r)
 {
     slab_free(&t->slab, r, record_bytes(r->has_older, r->key_size, r->value_size));
 }
 
 /* Does somebody read at a position in [from, to)? */
-static bool is_kept(const struct table *t, uint64_t from, uint64_t to)
+static bool is_pinned(const struct memtable *t, uint64_t from, uint64_t to)
 {
-    for (size_t i = 0; i < t->kept_count; i++)
-        if (t->kept[i] >= from && t->kept[i] < to) return true;
+    for (size_t i = 0; i < t->pin_count; i++)
+        if (t->pins[i] >= from && t->pins[i] < to) return true;
     return false;
 }
 
 /* What lies below an applied version is needed no more, but by who reads where it was the newest.
  */
-static void record_free_older(struct table *t, struct record *r)
+static void record_free_older(struct memtable *t, struct btree_record *r)
 {
-    struct record *older = record_older(r);
+    struct btree_record *older = record_older(r);
     if (!older) return;
     while (older) {
-        struct record *next = record_older(older);
-        if (is_kept(t, older->position, r->position)) {
+        struct btree_record *next = record_older(older);
+        if (is_pinned(t, older->position, r->position)) {
             record_set_older(r, older);
             r = older;
         } else {
@@ -221,7 +221,7 @@ static void record_free_older(struct table *t, struct record *r)
     if (r->has_older) record_set_older(r, NULL);
 }
 
-static void pending_push(struct table *t, struct record *r)
+static void pending_push(struct memtable *t, struct btree_record *r)
 {
     if (t->pending_first == t->pending_end) t->pending_first = t->pending_end = 0;
     if (t->pending_end == t->pending_capacity) {
@@ -242,26 +242,26 @@ static void pending_push(struct table *t, struct record *r)
 
 /* Whether the newest version may simply take the new bytes: written by the same entry, and of equal
  * room. */
-static bool record_fits(const struct record *r, uint64_t position, struct bytes value)
+static bool record_fits(const struct btree_record *r, uint64_t position, struct bytes value)
 {
     size_t old_bytes = record_bytes(r->has_older, r->key_size, r->value_size);
     size_t new_bytes = record_bytes(r->has_older, r->key_size, value.size);
-    return r->position == position && slab_room(old_bytes) == slab_room(new_bytes);
+    return r->position == position && slab_block_size(old_bytes) == slab_block_size(new_bytes);
 }
 
 /* Puts a version on top of the chain in `slot`. */
-static void version_push(struct table *t, struct record **slot, uint64_t position, struct bytes key,
+static void version_push(struct memtable *t, struct btree_record **slot, uint64_t position, struct bytes key,
                          struct bytes value, bool deleted)
 {
-    struct record *top = *slot;
+    struct btree_record *top = *slot;
     ASSERT(!top || top->position <= position);
     if (top && record_fits(top, position, value)) {
-        if (value.size) memmove(record_key_at(top) + top->key_size, value.data, value.size);
+        if (value.size) memmove(btree_record_key_at(top) + top->key_size, value.data, value.size);
         top->value_size = (uint32_t)value.size;
         top->deleted = deleted;
         return;
     }
-    struct record *r = record_new(t, position, key, value, deleted, top);
+    struct btree_record *r = record_new(t, position, key, value, deleted, top);
     *slot = r;
     if (position > t->applied)
         pending_push(t, r);
@@ -269,62 +269,62 @@ static void version_push(struct table *t, struct record **slot, uint64_t positio
         record_free_older(t, r);
 }
 
-static void table_note(struct table *t, uint64_t position)
+static void memtable_note_position(struct memtable *t, uint64_t position)
 {
     ASSERT(position > 0 && position >= t->last);
     t->last = position;
 }
 
-static void table_write(struct table *t, uint64_t position, struct bytes key, struct bytes value,
+static void memtable_write(struct memtable *t, uint64_t position, struct bytes key, struct bytes value,
                         bool deleted)
 {
-    table_note(t, position);
+    memtable_note_position(t, position);
     change_begin(t);
-    version_push(t, tree_insert(&t->tree, key), position, key, value, deleted);
+    version_push(t, btree_insert(&t->tree, key), position, key, value, deleted);
     change_end(t);
 }
 
-void table_put(struct table *t, uint64_t position, struct bytes key, struct bytes value)
+void memtable_put(struct memtable *t, uint64_t position, struct bytes key, struct bytes value)
 {
-    table_write(t, position, key, value, false);
+    memtable_write(t, position, key, value, false);
 }
 
-void table_del(struct table *t, uint64_t position, struct bytes key)
+void memtable_del(struct memtable *t, uint64_t position, struct bytes key)
 {
-    table_write(t, position, key, (struct bytes){0}, true);
+    memtable_write(t, position, key, (struct bytes){0}, true);
 }
 
 /* Of applied wipes only the newest counts, and trash from before it is gone with it. */
-static void wipes_collapse(struct table *t)
+static void wipes_collapse(struct memtable *t)
 {
     size_t applied = marks_upto(&t->wipes, t->applied);
-    if (applied == 0 || t->ever_kept) return; /* who reads further back may be before the newest */
+    if (applied == 0 || t->ever_pinned) return; /* who reads further back may be before the newest */
     uint64_t newest = t->wipes.list[applied - 1].position;
     marks_drop_front(&t->wipes, applied - 1, (struct bytes){0});
     marks_drop_front(&t->trash, marks_upto(&t->trash, newest - 1), buf_bytes(&t->hi));
 }
 
-void table_narrow(struct table *t, struct bytes hi)
+void memtable_narrow(struct memtable *t, struct bytes hi)
 {
     ASSERT(hi.size > 0 && (t->hi.size == 0 || bytes_compare(hi, buf_bytes(&t->hi)) <= 0));
     buf_clear(&t->hi);
     buf_append_bytes(&t->hi, hi);
 }
 
-static bool table_concerns(const struct table *t, struct bytes key)
+static bool wipe_covers(const struct memtable *t, struct bytes key)
 {
     return t->hi.size == 0 || bytes_compare(key, buf_bytes(&t->hi)) < 0;
 }
 
-void table_wipe(struct table *t, uint64_t position)
+void memtable_wipe(struct memtable *t, uint64_t position)
 {
-    table_note(t, position);
+    memtable_note_position(t, position);
     change_begin(t);
-    for (struct tree_leaf *l = t->tree.first; l; l = l->next) {
+    for (struct btree_leaf *l = t->tree.first; l; l = l->next) {
         for (unsigned i = 0; i < l->node.count; i++) {
-            struct record **slot = &l->node.record[i];
-            if (!(*slot)->deleted && table_concerns(t, record_key(*slot)))
-                version_push(t, slot, position, record_key(*slot), (struct bytes){0}, true);
+            struct btree_record **slot = &l->node.record[i];
+            if (!(*slot)->deleted && wipe_covers(t, btree_record_key(*slot)))
+                version_push(t, slot, position, btree_record_key(*slot), (struct bytes){0}, true);
         }
     }
     change_end(t);
@@ -332,37 +332,37 @@ void table_wipe(struct table *t, uint64_t position)
     wipes_collapse(t);
 }
 
-void table_trash(struct table *t, uint64_t position, struct bytes prefix)
+void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix)
 {
     ASSERT(prefix.size > 0);
-    table_note(t, position);
+    memtable_note_position(t, position);
     marks_push(&t->trash, position, prefix);
 }
 
 /* What an applied trash record covers here is as good as flushed away: the first rows of it go at
  * once, for strings that are set again and again are many MiB. False: there are no more. */
-static bool trash_one(struct table *t, const struct mark *m)
+static bool trash_remove_row(struct memtable *t, const struct mark *m)
 {
     struct bytes prefix = bytes_of(m->prefix, m->prefix_size);
     unsigned at;
-    const struct tree_leaf *leaf = tree_seek(&t->tree, prefix, &at);
+    const struct btree_leaf *leaf = btree_seek(&t->tree, prefix, &at);
     while (leaf && at == leaf->node.count) leaf = leaf->next, at = 0;
-    struct record *r = leaf ? leaf->node.record[at] : NULL;
+    struct btree_record *r = leaf ? leaf->node.record[at] : NULL;
     if (!r || r->key_size < prefix.size || r->position > m->position) return false;
-    if (memcmp(record_key_at(r), prefix.data, prefix.size) != 0) return false;
-    if (record_older(r) || is_kept(t, r->position, m->position)) return false;
-    tree_remove(&t->tree, record_key(r));
+    if (memcmp(btree_record_key_at(r), prefix.data, prefix.size) != 0) return false;
+    if (record_older(r) || is_pinned(t, r->position, m->position)) return false;
+    btree_remove(&t->tree, btree_record_key(r));
     record_free(t, r);
     return true;
 }
 
-static void trash_some(struct table *t, uint64_t before)
+static void trash_remove_rows(struct memtable *t, uint64_t before)
 {
     for (size_t i = marks_upto(&t->trash, before); i < marks_upto(&t->trash, t->applied); i++)
-        for (int rows = 0; rows < TRASH_ROWS && trash_one(t, &t->trash.list[i]); rows++) continue;
+        for (int rows = 0; rows < TRASH_ROWS && trash_remove_row(t, &t->trash.list[i]); rows++) continue;
 }
 
-void table_set_applied(struct table *t, uint64_t position)
+void memtable_set_applied(struct memtable *t, uint64_t position)
 {
     uint64_t before = t->applied;
     ASSERT(position >= t->applied);
@@ -371,23 +371,23 @@ void table_set_applied(struct table *t, uint64_t position)
     change_begin(t);
     while (t->pending_first < t->pending_end && t->pending[t->pending_first]->position <= position)
         record_free_older(t, t->pending[t->pending_first++]);
-    if (t->trash.count) trash_some(t, before);
+    if (t->trash.count) trash_remove_rows(t, before);
     change_end(t);
     if (t->wipes.count) wipes_collapse(t);
 }
 
 /* Newest first, so that each one met is the top of its chain. */
-void table_drop_pending(struct table *t)
+void memtable_drop_pending(struct memtable *t)
 {
     change_begin(t);
     while (t->pending_end > t->pending_first) {
-        struct record *r = t->pending[--t->pending_end], *older = record_older(r);
-        struct record **slot = tree_find(&t->tree, record_key(r));
+        struct btree_record *r = t->pending[--t->pending_end], *older = record_older(r);
+        struct btree_record **slot = btree_find(&t->tree, btree_record_key(r));
         ASSERT(slot && *slot == r && r->position > t->applied);
         if (older)
             *slot = older;
         else
-            tree_remove(&t->tree, record_key(r));
+            btree_remove(&t->tree, btree_record_key(r));
         record_free(t, r);
     }
     change_end(t);
@@ -398,44 +398,44 @@ void table_drop_pending(struct table *t)
 
 /* The deletions that a pending wipe wrote over this table's keys come along as ordinary versions:
  * they change nothing above the wipe, which hides this whole table from the new one. */
-struct table *table_split_pending(struct table *t)
+struct memtable *memtable_split_pending(struct memtable *t)
 {
-    struct table *young = table_new(t->applied);
+    struct memtable *fresh = memtable_new(t->applied);
     for (size_t i = t->pending_first; i < t->pending_end; i++) {
-        struct record *r = t->pending[i];
-        table_write(young, r->position, record_key(r), record_value(r), r->deleted);
+        struct btree_record *r = t->pending[i];
+        memtable_write(fresh, r->position, btree_record_key(r), btree_record_value(r), r->deleted);
     }
     for (size_t i = marks_upto(&t->wipes, t->applied); i < t->wipes.count; i++)
-        marks_push(&young->wipes, t->wipes.list[i].position, (struct bytes){0});
+        marks_push(&fresh->wipes, t->wipes.list[i].position, (struct bytes){0});
     for (size_t i = marks_upto(&t->trash, t->applied); i < t->trash.count; i++)
-        marks_push(&young->trash, t->trash.list[i].position,
+        marks_push(&fresh->trash, t->trash.list[i].position,
                    bytes_of(t->trash.list[i].prefix, t->trash.list[i].prefix_size));
-    young->last = t->last;
-    table_drop_pending(t);
-    table_freeze(t);
-    return young;
+    fresh->last = t->last;
+    memtable_drop_pending(t);
+    memtable_freeze(t);
+    return fresh;
 }
 
 /* ---- reading ---- */
 
-enum table_found table_get(const struct table *t, struct bytes key, struct bytes *value,
+enum memtable_result memtable_get(const struct memtable *t, struct bytes key, struct bytes *value,
                            uint64_t *position)
 {
-    struct record **slot = tree_find(&t->tree, key);
-    if (!slot) return TABLE_NONE;
+    struct btree_record **slot = btree_find(&t->tree, key);
+    if (!slot) return MEMTABLE_NONE;
     if (position) *position = (*slot)->position;
-    if ((*slot)->deleted) return TABLE_DELETED;
-    *value = record_value(*slot);
-    return TABLE_VALUE;
+    if ((*slot)->deleted) return MEMTABLE_DELETED;
+    *value = btree_record_value(*slot);
+    return MEMTABLE_VALUE;
 }
 
-uint64_t table_wiped(const struct table *t, uint64_t upto)
+uint64_t memtable_last_wipe(const struct memtable *t, uint64_t upto)
 {
     size_t count = marks_upto(&t->wipes, upto);
     return count ? t->wipes.list[count - 1].position : 0;
 }
 
-size_t table_trashed(const struct table *t, uint64_t upto, struct bytes *list)
+size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *list)
 {
     size_t count = marks_upto(&t->trash, upto);
     for (size_t i = 0; list && i < count; i++)
@@ -443,125 +443,125 @@ size_t table_trashed(const struct table *t, uint64_t upto, struct bytes *list)
     return count;
 }
 
-bool table_has_applied(const struct table *t)
+bool memtable_has_applied(const struct memtable *t)
 {
     if (marks_upto(&t->wipes, t->applied) || marks_upto(&t->trash, t->applied)) return true;
     size_t keys = 0; /* with nothing but pending versions: each has one that is the oldest */
     if (t->tree.keys > t->pending_end - t->pending_first) return true;
     for (size_t i = t->pending_first; i < t->pending_end; i++) {
-        struct record *older = record_older(t->pending[i]);
+        struct btree_record *older = record_older(t->pending[i]);
         if (older && older->position <= t->applied) return true;
         keys += !older;
     }
     return t->tree.keys > keys;
 }
 
-bool table_has_pending(const struct table *t)
+bool memtable_has_pending(const struct memtable *t)
 {
     return t->last > t->applied;
 }
 
-uint64_t table_keys(const struct table *t)
+uint64_t memtable_keys(const struct memtable *t)
 {
     return t->tree.keys;
 }
 
-size_t table_bytes(const struct table *t)
+size_t memtable_bytes(const struct memtable *t)
 {
     return sizeof *t + t->slab.bytes + t->pending_capacity * sizeof *t->pending +
            (t->wipes.capacity + t->trash.capacity) * sizeof(struct mark);
 }
 
-void table_seek(const struct table *t, struct bytes key, uint64_t upto, struct table_cursor *c)
+void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto, struct memtable_cursor *c)
 {
-    *c = (struct table_cursor){.table = t, .upto = upto};
-    c->leaf = tree_seek(&t->tree, key, &c->at);
+    *c = (struct memtable_cursor){.memtable = t, .upto = upto};
+    c->leaf = btree_seek(&t->tree, key, &c->at);
 }
 
-void table_seek_kept(const struct table *t, struct bytes key, uint64_t upto, struct table_cursor *c)
+void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t upto, struct memtable_cursor *c)
 {
-    *c = (struct table_cursor){
-        .table = t, .upto = upto, .guarded = true, .key = key, .changes = UINT64_MAX};
+    *c = (struct memtable_cursor){
+        .memtable = t, .upto = upto, .needs_lock = true, .key = key, .changes = UINT64_MAX};
 }
 
 /* The version a cursor sees of a chain. */
-static enum table_found cursor_see(const struct table_cursor *c, const struct record *r,
+static enum memtable_result cursor_visible_version(const struct memtable_cursor *c, const struct btree_record *r,
                                    struct bytes *key, struct bytes *value)
 {
     while (r && r->position > c->upto) r = record_older(r);
-    if (!r) return TABLE_NONE;
-    *key = record_key(r);
-    *value = r->deleted ? (struct bytes){0} : record_value(r);
-    return r->deleted ? TABLE_DELETED : TABLE_VALUE;
+    if (!r) return MEMTABLE_NONE;
+    *key = btree_record_key(r);
+    *value = r->deleted ? (struct bytes){0} : btree_record_value(r);
+    return r->deleted ? MEMTABLE_DELETED : MEMTABLE_VALUE;
 }
 
-static enum table_found cursor_step(struct table_cursor *c, struct bytes *key, struct bytes *value)
+static enum memtable_result cursor_step(struct memtable_cursor *c, struct bytes *key, struct bytes *value)
 {
-    const struct tree_leaf *leaf = c->leaf;
+    const struct btree_leaf *leaf = c->leaf;
     while (leaf) {
         if (c->at == leaf->node.count) {
-            if (!leaf->next) return TABLE_NONE;
+            if (!leaf->next) return MEMTABLE_NONE;
             c->leaf = leaf = leaf->next;
             c->at = 0;
             continue;
         }
-        enum table_found found = cursor_see(c, leaf->node.record[c->at++], key, value);
-        if (found != TABLE_NONE) return found;
+        enum memtable_result found = cursor_visible_version(c, leaf->node.record[c->at++], key, value);
+        if (found != MEMTABLE_NONE) return found;
     }
-    return TABLE_NONE;
+    return MEMTABLE_NONE;
 }
 
-enum table_found table_next(struct table_cursor *c, struct bytes *key, struct bytes *value)
+enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key, struct bytes *value)
 {
-    if (!c->guarded) return cursor_step(c, key, value);
-    const struct table *t = c->table;
-    pthread_mutex_lock((pthread_mutex_t *)&t->guard);
+    if (!c->needs_lock) return cursor_step(c, key, value);
+    const struct memtable *t = c->memtable;
+    pthread_mutex_lock((pthread_mutex_t *)&t->mutex);
     if (c->changes != t->changes) {
         c->changes = t->changes;
-        c->leaf = tree_seek(&t->tree, c->key, &c->at);
-        if (c->behind) (void)cursor_step(c, key, value);
+        c->leaf = btree_seek(&t->tree, c->key, &c->at);
+        if (c->after_key) (void)cursor_step(c, key, value);
     }
-    enum table_found found = cursor_step(c, key, value);
-    if (found != TABLE_NONE) c->key = *key, c->behind = true;
-    c->guarded = !t->frozen;
-    pthread_mutex_unlock((pthread_mutex_t *)&t->guard);
+    enum memtable_result found = cursor_step(c, key, value);
+    if (found != MEMTABLE_NONE) c->key = *key, c->after_key = true;
+    c->needs_lock = !t->frozen;
+    pthread_mutex_unlock((pthread_mutex_t *)&t->mutex);
     return found;
 }
 
-enum table_found table_prev(struct table_cursor *c, struct bytes *key, struct bytes *value)
+enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key, struct bytes *value)
 {
-    const struct tree_leaf *leaf = c->leaf;
+    const struct btree_leaf *leaf = c->leaf;
     while (leaf) {
         if (c->at == 0) {
-            if (!leaf->prev) return TABLE_NONE;
+            if (!leaf->prev) return MEMTABLE_NONE;
             c->leaf = leaf = leaf->prev;
             c->at = leaf->node.count;
             continue;
         }
-        enum table_found found = cursor_see(c, leaf->node.record[--c->at], key, value);
-        if (found != TABLE_NONE) return found;
+        enum memtable_result found = cursor_visible_version(c, leaf->node.record[--c->at], key, value);
+        if (found != MEMTABLE_NONE) return found;
     }
-    return TABLE_NONE;
+    return MEMTABLE_NONE;
 }
 
-void table_check(const struct table *t)
+void memtable_check(const struct memtable *t)
 {
-    tree_check(&t->tree);
+    btree_check(&t->tree);
     uint64_t pending = 0;
-    for (const struct tree_leaf *l = t->tree.first; l; l = l->next) {
+    for (const struct btree_leaf *l = t->tree.first; l; l = l->next) {
         for (unsigned i = 0; i < l->node.count; i++) {
-            const struct record *r = l->node.record[i];
+            const struct btree_record *r = l->node.record[i];
             ASSERT(r && r->position <= t->last);
             while (r && r->position > t->applied) {
-                const struct record *older = record_older(r);
+                const struct btree_record *older = record_older(r);
                 ASSERT(!older || (older->position <= r->position &&
-                                  bytes_equal(record_key(older), record_key(r))));
+                                  bytes_equal(btree_record_key(older), btree_record_key(r))));
                 pending++;
                 r = older;
             }
-            ASSERT(!r || !record_older(r) || t->ever_kept); /* INV-TABLE-1 */
+            ASSERT(!r || !record_older(r) || t->ever_pinned); /* INV-TABLE-1 */
         }
     }
     ASSERT(pending == t->pending_end - t->pending_first);
-    ASSERT(marks_upto(&t->wipes, t->applied) <= 1 || t->ever_kept);
+    ASSERT(marks_upto(&t->wipes, t->applied) <= 1 || t->ever_pinned);
 }

@@ -19,78 +19,78 @@
 #include "base/bytes.h"
 #include "store/engine.h"
 
-struct table;
+struct memtable;
 
-struct table *table_new(uint64_t applied);
+struct memtable *memtable_new(uint64_t applied);
 /* The one that writes to it lets go of it; it stays until all that keep a position of it have, too.
  * NULL: nothing. */
-void table_free(struct table *t);
+void memtable_free(struct memtable *t);
 
 /* Who reads it at `position`, which is what is applied now, keeps finding what is there, until it
  * lets go of the table with table_unkeep. */
-void table_keep(struct table *t, uint64_t position);
-void table_unkeep(struct table *t, uint64_t position);
+void memtable_pin(struct memtable *t, uint64_t position);
+void memtable_unpin(struct memtable *t, uint64_t position);
 /* Nobody writes to it any more. */
-void table_freeze(struct table *t);
-bool table_is_frozen(const struct table *t);
+void memtable_freeze(struct memtable *t);
+bool memtable_is_frozen(const struct memtable *t);
 
-enum table_found {
-    TABLE_NONE, /* nothing known of this key; if table_wiped, there is nothing below either */
-    TABLE_VALUE,
-    TABLE_DELETED,
+enum memtable_result {
+    MEMTABLE_NONE, /* nothing known of this key; if table_wiped, there is nothing below either */
+    MEMTABLE_VALUE,
+    MEMTABLE_DELETED,
 };
 
 /* The newest version. position may be NULL. The value is borrowed until the next write to the
  * table. */
-enum table_found table_get(const struct table *t, struct bytes key, struct bytes *value,
+enum memtable_result memtable_get(const struct memtable *t, struct bytes key, struct bytes *value,
                            uint64_t *position);
 
 /* Positions never fall from call to call. Key and value are copied (they may lie in this table). */
-void table_put(struct table *t, uint64_t position, struct bytes key, struct bytes value);
-void table_del(struct table *t, uint64_t position, struct bytes key);
-void table_wipe(struct table *t, uint64_t position);
-void table_trash(struct table *t, uint64_t position, struct bytes prefix);
+void memtable_put(struct memtable *t, uint64_t position, struct bytes key, struct bytes value);
+void memtable_del(struct memtable *t, uint64_t position, struct bytes key);
+void memtable_wipe(struct memtable *t, uint64_t position);
+void memtable_trash(struct memtable *t, uint64_t position, struct bytes prefix);
 /* Wipes from now on concern keys below `hi` only: the others are another group's from here on, and
  * wait for their flush as they are. Copied. */
-void table_narrow(struct table *t, struct bytes hi);
-void table_set_applied(struct table *t, uint64_t position);
-void table_drop_pending(struct table *t);
+void memtable_narrow(struct memtable *t, struct bytes hi);
+void memtable_set_applied(struct memtable *t, uint64_t position);
+void memtable_drop_pending(struct memtable *t);
 /* Takes the pending writes out of t, which is frozen, into a new table. */
-struct table *table_split_pending(struct table *t);
+struct memtable *memtable_split_pending(struct memtable *t);
 
 /* Position of the newest wipe at or below `upto`; 0: none. */
-uint64_t table_wiped(const struct table *t, uint64_t upto);
+uint64_t memtable_last_wipe(const struct memtable *t, uint64_t upto);
 /* Appends the trashed prefixes at or below `upto` to list[0 ... count); borrowed from the table.
  * NULL list: only counts. */
-size_t table_trashed(const struct table *t, uint64_t upto, struct bytes *list);
+size_t memtable_trashed(const struct memtable *t, uint64_t upto, struct bytes *list);
 
-bool table_has_applied(const struct table *t); /* anything for a flush? */
-bool table_has_pending(const struct table *t);
-uint64_t table_keys(const struct table *t);
-size_t table_bytes(const struct table *t);
+bool memtable_has_applied(const struct memtable *t); /* anything for a flush? */
+bool memtable_has_pending(const struct memtable *t);
+uint64_t memtable_keys(const struct memtable *t);
+size_t memtable_bytes(const struct memtable *t);
 
 /* A place between keys. No write to the table while it is used. */
-struct table_cursor {
-    const struct table *table;
+struct memtable_cursor {
+    const struct memtable *memtable;
     const void *leaf;
     unsigned at;
     uint64_t upto; /* versions above are not seen */
     /* Of table_seek_kept, to find the place again once the table has changed: */
-    bool guarded, behind; /* it is before, or behind, */
+    bool needs_lock, after_key; /* it is before, or behind, */
     struct bytes key;
     uint64_t changes;
 };
 
 /* Before the first key >= `key`. Then next yields that one, prev the one before it. */
-void table_seek(const struct table *t, struct bytes key, uint64_t upto, struct table_cursor *c);
+void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto, struct memtable_cursor *c);
 /* The same of a position that is kept, on any thread, while the table is written to; for table_next
  * alone. `key` is borrowed for the cursor's life; what it yields, while the position is kept. */
-void table_seek_kept(const struct table *t, struct bytes key, uint64_t upto,
-                     struct table_cursor *c);
-enum table_found table_next(struct table_cursor *c, struct bytes *key,
+void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t upto,
+                     struct memtable_cursor *c);
+enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
                             struct bytes *value); /* NONE: the end */
-enum table_found table_prev(struct table_cursor *c, struct bytes *key, struct bytes *value);
+enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key, struct bytes *value);
 
-void table_check(const struct table *t);
+void memtable_check(const struct memtable *t);
 
 #endif

@@ -17,13 +17,13 @@ static size_t prefix_end(struct bytes prefix, uint8_t *end)
     return size;
 }
 
-void ranges_add_trash(struct ranges *r, const struct table *t, uint64_t upto)
+void ranges_add_trash(struct ranges *r, const struct memtable *t, uint64_t upto)
 {
-    size_t count = table_trashed(t, upto, NULL);
+    size_t count = memtable_trashed(t, upto, NULL);
     if (count == 0) return;
     ASSERT(r->count + count < SIZE_MAX / sizeof *r->list);
     struct bytes *prefix = mem_alloc(count * sizeof *prefix);
-    (void)table_trashed(t, upto, prefix);
+    (void)memtable_trashed(t, upto, prefix);
     r->list = mem_realloc(r->list, (r->count + count) * sizeof *r->list);
     for (size_t i = 0; i < count; i++) r->list[r->count++].lo = prefix[i];
     mem_free(prefix);

@@ -12,7 +12,7 @@ struct ranges {
 
 /* Adds the trash of `t` at or below `upto`; borrows the prefixes from the table. Call ranges_sort
  * when all are in. */
-void ranges_add_trash(struct ranges *r, const struct table *t, uint64_t upto);
+void ranges_add_trash(struct ranges *r, const struct memtable *t, uint64_t upto);
 void ranges_sort(struct ranges *r);
 /* Whether the key lies in a range. Keys must come in rising order; *at starts at 0. */
 bool ranges_cover(const struct ranges *r, size_t *at, struct bytes key);

@@ -28,7 +28,7 @@ struct rocks_reclaim {
     pthread_mutex_t lock; /* protects the rest */
     pthread_cond_t wake;
     bool stopping;
-    bool wanted;         /* another survey may find something to do */
+    bool survey_requested;         /* another survey may find something to do */
     bool await_snapshot; /* releasing a snapshot makes one wanted */
     bool released;       /* a snapshot was released since the survey began */
     uint64_t ingested_ms;
@@ -169,7 +169,7 @@ static void survey_region(struct rocks_reclaim *r, const struct span *region, st
     if (bytes - live < enough) return;
     if (bytes - live - pinned < enough)
         s->pinned = true;
-    else if ((double)r->options.room(r->options.ctx) < live + pinned + (rewritten - bytes))
+    else if ((double)r->options.budget(r->options.ctx) < live + pinned + (rewritten - bytes))
         s->again = true;
     else
         compact(r, region);
@@ -209,7 +209,7 @@ static bool await_survey(struct rocks_reclaim *r, uint64_t at_ms)
     struct timespec at = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000};
     while (!r->stopping && clock_ms(CLOCK_MONOTONIC) < at_ms)
         (void)pthread_cond_timedwait(&r->wake, &r->lock, &at);
-    while (!r->stopping && !r->wanted) (void)pthread_cond_wait(&r->wake, &r->lock);
+    while (!r->stopping && !r->survey_requested) (void)pthread_cond_wait(&r->wake, &r->lock);
     return !r->stopping;
 }
 
@@ -220,13 +220,13 @@ static void *thread_run(void *ctx)
     pthread_mutex_lock(&r->lock);
     while (await_survey(r, clock_ms(CLOCK_MONOTONIC) + pause_ms)) {
         bool quiet = clock_ms(CLOCK_MONOTONIC) - r->ingested_ms >= QUIET_PAUSES * pause_min_ms;
-        r->wanted = false;
+        r->survey_requested = false;
         r->await_snapshot = r->released = false;
         pthread_mutex_unlock(&r->lock);
         struct survey s = survey_run(r, quiet);
         pause_ms = pause_min_ms + PAUSE_FACTOR * s.cpu_ms;
         pthread_mutex_lock(&r->lock);
-        r->wanted |= s.again || (s.pinned && r->released);
+        r->survey_requested |= s.again || (s.pinned && r->released);
         r->await_snapshot = s.pinned;
         r->stats.surveys++;
         if (!s.failed) r->stats.live_bytes = s.live_bytes;
@@ -246,7 +246,7 @@ struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *op
 {
     struct rocks_reclaim *r = mem_alloc(sizeof *r);
     *r = (struct rocks_reclaim){.options = *options,
-                                .wanted = true,
+                                .survey_requested = true,
                                 .ingested_ms = clock_ms(CLOCK_MONOTONIC),
                                 .stats.live_bytes = UINT64_MAX};
     pthread_condattr_t monotonic;
@@ -280,7 +280,7 @@ void rocks_reclaim_note_ingest(struct rocks_reclaim *r)
     if (!r) return;
     pthread_mutex_lock(&r->lock);
     r->ingested_ms = clock_ms(CLOCK_MONOTONIC);
-    r->wanted = true;
+    r->survey_requested = true;
     pthread_cond_signal(&r->wake);
     pthread_mutex_unlock(&r->lock);
 }
@@ -291,7 +291,7 @@ void rocks_reclaim_note_snapshot_released(struct rocks_reclaim *r)
     pthread_mutex_lock(&r->lock);
     r->released = true;
     if (r->await_snapshot) {
-        r->wanted = true;
+        r->survey_requested = true;
         pthread_cond_signal(&r->wake);
     }
     pthread_mutex_unlock(&r->lock);

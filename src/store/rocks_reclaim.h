@@ -28,7 +28,7 @@ struct rocks_reclaim_options {
     rocksdb_t *db;     /* borrowed */
     uint32_t pause_ms; /* the least time between surveys; five pauses without a batch are "quiet" */
     /* Returns how many bytes a compaction may write now. Called on the background thread. */
-    uint64_t (*room)(void *ctx);
+    uint64_t (*budget)(void *ctx);
     void *ctx;
 };
 

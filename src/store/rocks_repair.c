@@ -10,10 +10,10 @@
 #include <unistd.h>
 
 #define MAGIC 0x646e656d646f6e79ull /* "ynodmend" */
-#define HEAD  16
-#define MOST  (256u << 20) /* bytes of a file that is sound */
+#define HEADER_SIZE  16
+#define FILE_BYTES_MAX  (256u << 20) /* bytes of a file that is sound */
 
-struct rocks_mend {
+struct rocks_repair {
     struct buf bytes;
     uint64_t *file;
     uint32_t file_count, row_count, row_at;
@@ -99,7 +99,7 @@ static int file_write(const char *path, struct bytes bytes)
     return error;
 }
 
-int rocks_mend_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
+int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
                      const uint64_t *file, uint32_t count, struct engine_source *source)
 {
     struct buf body = {0}, rows = {0}, whole = {0};
@@ -132,7 +132,7 @@ static int file_read(const char *path, struct buf *out)
     int error = 0, fd = open((char *)name.data, O_RDONLY | O_CLOEXEC);
     buf_deinit(&name);
     if (fd < 0) return -errno;
-    if (fstat(fd, &st) != 0 || st.st_size < HEAD || st.st_size > MOST) error = -EBADMSG;
+    if (fstat(fd, &st) != 0 || st.st_size < HEADER_SIZE || st.st_size > FILE_BYTES_MAX) error = -EBADMSG;
     while (!error && out->size < (size_t)st.st_size) {
         ssize_t n = read(fd, buf_reserve(out, (size_t)st.st_size - out->size),
                          (size_t)st.st_size - out->size);
@@ -143,9 +143,9 @@ static int file_read(const char *path, struct buf *out)
     return error;
 }
 
-static bool mend_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+static bool repair_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
-    struct rocks_mend *m = ctx;
+    struct rocks_repair *m = ctx;
     if (m->row_at == m->row_count) return false;
     m->row_at++;
     *key = reader_blob(&m->rows);
@@ -154,17 +154,17 @@ static bool mend_next(void *ctx, struct bytes *key, struct bytes *value, bool *d
     return true;
 }
 
-static bool mend_parse(struct rocks_mend *m)
+static bool repair_parse(struct rocks_repair *m)
 {
     struct reader r = reader_of(buf_bytes(&m->bytes));
     uint64_t magic = reader_u64(&r), checksum = reader_u64(&r);
-    if (magic != MAGIC || checksum != hash64(bytes_of(r.at, reader_left(&r)), 0)) return false;
+    if (magic != MAGIC || checksum != hash64(bytes_of(r.at, reader_remaining(&r)), 0)) return false;
     m->file_count = reader_u32(&r);
-    if (m->file_count > reader_left(&r) / 8) return false;
+    if (m->file_count > reader_remaining(&r) / 8) return false;
     m->file = mem_alloc((m->file_count + 1) * sizeof *m->file);
     for (uint32_t i = 0; i < m->file_count; i++) m->file[i] = reader_u64(&r);
     uint32_t wipes = reader_u32(&r);
-    if (wipes > reader_left(&r) / 2) return false;
+    if (wipes > reader_remaining(&r) / 2) return false;
     m->wipe = mem_alloc((wipes + 1) * sizeof *m->wipe);
     for (uint32_t i = 0; i < wipes; i++) {
         m->wipe[i].lo = reader_blob(&r);
@@ -173,33 +173,33 @@ static bool mend_parse(struct rocks_mend *m)
     m->row_count = reader_u32(&r);
     m->rows = r;
     m->source =
-        (struct engine_source){.next = mend_next, .ctx = m, .wipe = m->wipe, .wipe_count = wipes};
+        (struct engine_source){.next = repair_next, .ctx = m, .wipe = m->wipe, .wipe_count = wipes};
     return !r.bad;
 }
 
-struct rocks_mend *rocks_mend_read(const char *path, int *error)
+struct rocks_repair *rocks_repair_read(const char *path, int *error)
 {
-    struct rocks_mend *m = mem_zalloc(sizeof *m);
+    struct rocks_repair *m = mem_zalloc(sizeof *m);
     *error = file_read(path, &m->bytes);
-    if (!*error && !mend_parse(m)) *error = -EBADMSG;
+    if (!*error && !repair_parse(m)) *error = -EBADMSG;
     if (!*error) return m;
-    rocks_mend_free(m);
+    rocks_repair_free(m);
     if (*error == -ENOENT) *error = 0;
     return NULL;
 }
 
-const uint64_t *rocks_mend_files(const struct rocks_mend *m, uint32_t *count)
+const uint64_t *rocks_repair_files(const struct rocks_repair *m, uint32_t *count)
 {
     *count = m->file_count;
     return m->file;
 }
 
-const struct engine_source *rocks_mend_source(struct rocks_mend *m)
+const struct engine_source *rocks_repair_source(struct rocks_repair *m)
 {
     return &m->source;
 }
 
-int rocks_mend_end(const char *path)
+int rocks_repair_end(const char *path)
 {
     struct buf name = {0};
     path_in(&name, path, "mend");
@@ -208,7 +208,7 @@ int rocks_mend_end(const char *path)
     return error ? error : dir_sync(path);
 }
 
-void rocks_mend_free(struct rocks_mend *m)
+void rocks_repair_free(struct rocks_repair *m)
 {
     if (!m) return;
     buf_deinit(&m->bytes);

@@ -15,17 +15,17 @@
 #include <rocksdb/c.h>
 
 /* Writes it. `read`: options to read the system keys with. 0, or a negative errno. */
-int rocks_mend_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
+int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
                      const uint64_t *file, uint32_t count, struct engine_source *source);
 
-struct rocks_mend;
+struct rocks_repair;
 /* What there is to do; NULL: nothing, or (*error < 0) it cannot be read. */
-struct rocks_mend *rocks_mend_read(const char *path, int *error);
-const uint64_t *rocks_mend_files(const struct rocks_mend *m, uint32_t *count);
+struct rocks_repair *rocks_repair_read(const char *path, int *error);
+const uint64_t *rocks_repair_files(const struct rocks_repair *m, uint32_t *count);
 /* Its ranges and rows; borrowed. */
-const struct engine_source *rocks_mend_source(struct rocks_mend *m);
+const struct engine_source *rocks_repair_source(struct rocks_repair *m);
 /* It is done, durably. 0 or -errno. */
-int rocks_mend_end(const char *path);
-void rocks_mend_free(struct rocks_mend *m);
+int rocks_repair_end(const char *path);
+void rocks_repair_free(struct rocks_repair *m);
 
 #endif

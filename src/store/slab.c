@@ -36,11 +36,11 @@ void slab_deinit(struct slab *s)
 }
 
 /* Class of a size in 1 ... SLAB_SMALL_MAX, and the room of that class. */
-static size_t slab_class(size_t size, size_t *room)
+static size_t slab_class(size_t size, size_t *block_size)
 {
     if (size <= 512) {
         size_t class = size ? (size - 1) / 8 : 0;
-        *room = (class + 1) * 8;
+        *block_size = (class + 1) * 8;
         return class;
     }
     unsigned doubling =
@@ -48,16 +48,16 @@ static size_t slab_class(size_t size, size_t *room)
                                         1); /* 2^doubling < size <= 2^(doubling+1) */
     size_t step = (size_t)1 << (doubling - 2);
     size_t quarter = (size - 1 - ((size_t)1 << doubling)) / step;
-    *room = ((size_t)1 << doubling) + (quarter + 1) * step;
+    *block_size = ((size_t)1 << doubling) + (quarter + 1) * step;
     return 64 + (doubling - 9) * 4u + quarter;
 }
 
-size_t slab_room(size_t size)
+size_t slab_block_size(size_t size)
 {
-    size_t room;
+    size_t block_size;
     if (size > SLAB_SMALL_MAX) return size;
-    (void)slab_class(size, &room);
-    return room;
+    (void)slab_class(size, &block_size);
+    return block_size;
 }
 
 static void slab_grow(struct slab *s)
@@ -88,15 +88,15 @@ void *slab_alloc(struct slab *s, size_t size)
 {
     if (size > SLAB_SMALL_MAX) return slab_alloc_big(s, size);
 
-    size_t room, class = slab_class(size, &room);
+    size_t block_size, class = slab_class(size, &block_size);
     void *block = s->free ? s->free[class] : NULL;
     if (block) {
         memcpy(&s->free[class], block, sizeof(void *));
         return block;
     }
-    while ((size_t)(s->end - s->at) < room) slab_grow(s); /* the first chunk may be too small */
+    while ((size_t)(s->end - s->at) < block_size) slab_grow(s); /* the first chunk may be too small */
     block = s->at;
-    s->at += room;
+    s->at += block_size;
     return block;
 }
 
@@ -110,7 +110,7 @@ void slab_free(struct slab *s, void *block, size_t size)
         mem_free(b);
         return;
     }
-    size_t room, class = slab_class(size, &room);
+    size_t block_size, class = slab_class(size, &block_size);
     memcpy(block, &s->free[class], sizeof(void *));
     s->free[class] = block;
 }

@@ -30,6 +30,6 @@ void *slab_alloc(struct slab *s, size_t size);
 void slab_free(struct slab *s, void *block,
                size_t size); /* size: as given to slab_alloc, or of the same room */
 /* Bytes that a block of this size really has: blocks of equal room may be used for each other. */
-size_t slab_room(size_t size);
+size_t slab_block_size(size_t size);
 
 #endif

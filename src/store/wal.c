@@ -11,7 +11,7 @@
 
 /* ---- segments ---- */
 
-struct log_segment *log_segment_of(const struct log *l, uint64_t sequence)
+struct wal_segment *wal_segment_of(const struct wal *l, uint64_t sequence)
 {
     ASSERT(l->segment_count > 0);
     uint64_t i = sequence - l->segment[0]->sequence;
@@ -19,18 +19,18 @@ struct log_segment *log_segment_of(const struct log *l, uint64_t sequence)
     return l->segment[i];
 }
 
-static struct log_segment *tail_segment(const struct log *l)
+static struct wal_segment *tail_segment(const struct wal *l)
 {
     return l->segment[l->segment_count - 1];
 }
 
-static struct log_segment *segment_push(struct log *l, uint64_t sequence)
+static struct wal_segment *segment_push(struct wal *l, uint64_t sequence)
 {
     if (l->segment_count == l->segment_capacity) {
         l->segment_capacity = l->segment_capacity ? 2 * l->segment_capacity : 8;
-        l->segment = mem_realloc(l->segment, l->segment_capacity * sizeof(struct log_segment *));
+        l->segment = mem_realloc(l->segment, l->segment_capacity * sizeof(struct wal_segment *));
     }
-    struct log_segment *s = mem_zalloc(sizeof *s);
+    struct wal_segment *s = mem_zalloc(sizeof *s);
     s->sequence = sequence;
     s->bytes = l->options.segment_bytes;
     s->end = IO_BLOCK;
@@ -42,51 +42,51 @@ static struct log_segment *segment_push(struct log *l, uint64_t sequence)
 
 /* ---- blocks ---- */
 
-uint8_t *log_align(uint8_t *raw)
+uint8_t *wal_align_buffer(uint8_t *raw)
 {
     return (uint8_t *)(((uintptr_t)raw + IO_BLOCK - 1) & ~(uintptr_t)(IO_BLOCK - 1));
 }
 
-static void block_grow(struct log_block *b, size_t size)
+static void block_grow(struct wal_block *b, size_t size)
 {
     if (size <= b->capacity) return;
     size_t capacity = b->capacity ? b->capacity : 64u << 10;
     while (capacity < size) capacity *= 2;
-    uint8_t *raw = mem_alloc(capacity + IO_BLOCK), *data = log_align(raw);
+    uint8_t *raw = mem_alloc(capacity + IO_BLOCK), *data = wal_align_buffer(raw);
     if (b->size) memcpy(data, b->data, b->size);
     mem_free(b->raw);
     b->raw = raw, b->data = data, b->capacity = capacity;
 }
 
-static void block_free(struct log_block *b)
+static void block_free(struct wal_block *b)
 {
     mem_free(b->raw);
     mem_free(b);
 }
 
 /* An empty block at the tail of segment s, with records from lsn on. */
-static struct log_block *block_begin(struct log *l, struct log_segment *s, uint64_t lsn)
+static struct wal_block *block_begin(struct wal *l, struct wal_segment *s, uint64_t lsn)
 {
     struct list *link = list_pop(&l->idle_blocks);
-    struct log_block *b = link ? LIST_OF(link, struct log_block, link) : mem_zalloc(sizeof *b);
+    struct wal_block *b = link ? LIST_OF(link, struct wal_block, link) : mem_zalloc(sizeof *b);
     if (link) l->idle_count--;
     list_init(&b->link);
-    b->log = l;
+    b->wal = l;
     b->segment = s;
     b->offset = s->end;
-    b->lead = s->end == IO_BLOCK ? IO_BLOCK : 0;
+    b->header_offset = s->end == IO_BLOCK ? IO_BLOCK : 0;
     b->lsn = lsn;
     b->count = 0;
     b->complete = false;
     b->size = 0;
-    block_grow(b, b->lead + sizeof(struct record_block));
-    b->size = b->lead + sizeof(struct record_block);
+    block_grow(b, b->header_offset + sizeof(struct wal_block_header));
+    b->size = b->header_offset + sizeof(struct wal_block_header);
     return b;
 }
 
-static void block_end(struct log *l, struct log_block *b)
+static void block_end(struct wal *l, struct wal_block *b)
 {
-    if (b->capacity > LOG_BLOCK_KEEP || l->idle_count > LOG_FLYING_MAX) {
+    if (b->capacity > WAL_BLOCK_KEEP || l->idle_count > WAL_IN_FLIGHT_MAX) {
         block_free(b);
         return;
     }
@@ -94,129 +94,129 @@ static void block_end(struct log *l, struct log_block *b)
     l->idle_count++;
 }
 
-static size_t block_disk_size(const struct log_block *b)
+static size_t block_disk_size(const struct wal_block *b)
 {
-    return (size_t)record_align(b->size - b->lead);
+    return (size_t)wal_align_size(b->size - b->header_offset);
 }
 
 /* The fill block takes no more; the next one begins behind it. */
-static void seal(struct log *l)
+static void block_seal(struct wal *l)
 {
-    struct log_block *b = l->fill;
+    struct wal_block *b = l->open_block;
     ASSERT(b && b->count > 0 && b->offset == b->segment->end);
     b->segment->end += block_disk_size(b);
     ASSERT(b->segment->end <= b->segment->bytes);
     list_push(&l->sealed, &b->link);
-    l->fill = NULL;
+    l->open_block = NULL;
 }
 
 /* The last IO_BLOCK of a segment is kept for a notice (log_start_notice). */
-static bool fits(const struct log_segment *s, uint64_t offset, size_t bytes)
+static bool block_fits(const struct wal_segment *s, uint64_t offset, size_t bytes)
 {
-    return offset + record_align(bytes) <= s->bytes - IO_BLOCK;
+    return offset + wal_align_size(bytes) <= s->bytes - IO_BLOCK;
 }
 
-static struct log_block *fill_for(struct log *l, size_t bytes)
+static struct wal_block *open_block_for(struct wal *l, size_t bytes)
 {
-    struct log_block *b = l->fill;
+    struct wal_block *b = l->open_block;
     if (b && b->count) {
-        bool room = fits(b->segment, b->offset, b->size - b->lead + bytes);
-        if (!room || b->size + bytes > LOG_BLOCK_BYTES) {
-            seal(l);
+        bool has_space = block_fits(b->segment, b->offset, b->size - b->header_offset + bytes);
+        if (!has_space || b->size + bytes > WAL_BLOCK_BYTES) {
+            block_seal(l);
             b = NULL;
         }
     }
     if (!b) {
-        struct log_segment *s = tail_segment(l);
-        size_t need = sizeof(struct record_block) + bytes;
-        if (!fits(s, s->end, need)) s = segment_push(l, s->sequence + 1);
-        ASSERT(fits(s, s->end, need)); /* the caller bounds values well below segment_bytes */
-        b = l->fill = block_begin(l, s, l->appended + 1);
+        struct wal_segment *s = tail_segment(l);
+        size_t need = sizeof(struct wal_block_header) + bytes;
+        if (!block_fits(s, s->end, need)) s = segment_push(l, s->sequence + 1);
+        ASSERT(block_fits(s, s->end, need)); /* the caller bounds values well below segment_bytes */
+        b = l->open_block = block_begin(l, s, l->appended + 1);
     }
     block_grow(b, b->size + bytes);
     return b;
 }
 
-uint64_t log_put(struct log *l, const struct log_record *r)
+uint64_t wal_put(struct wal *l, const struct wal_record *r)
 {
-    struct log_block *b = fill_for(l, record_size_max(r));
-    struct log_place place = {.segment_tag = (uint32_t)b->segment->sequence,
-                              .offset = (uint32_t)(b->offset + b->size - b->lead)};
-    place.size = (uint32_t)record_put(r, l->log_id, b->data + b->size, &place.check);
-    b->size += place.size;
+    struct wal_block *b = open_block_for(l, wal_record_size_max(r));
+    struct wal_location location = {.segment_tag = (uint32_t)b->segment->sequence,
+                              .offset = (uint32_t)(b->offset + b->size - b->header_offset)};
+    location.size = (uint32_t)wal_record_encode(r, l->wal_id, b->data + b->size, &location.check);
+    b->size += location.size;
     b->count++;
     l->appended++;
-    if (r->type != LOG_BEAT) l->worth = l->appended;
+    if (r->type != WAL_MARKER) l->last_data_lsn = l->appended;
     l->stats.records++;
-    l->stats.bytes += place.size;
-    index_record(l, r, &place);
+    l->stats.bytes += location.size;
+    index_record(l, r, &location);
     return l->appended;
 }
 
-uint64_t log_append(struct log *l, const struct log_record *r)
+uint64_t wal_append(struct wal *l, const struct wal_record *r)
 {
     ASSERT(!l->freed);
-    ASSERT(r->type >= LOG_PROMISE && r->type <= LOG_DROP);
-    ASSERT(r->type != LOG_ENTRY || (r->entry.position > 0 && r->entry.size == r->value.size));
-    return log_put(l, r);
+    ASSERT(r->type >= WAL_PROMISE && r->type <= WAL_DROP);
+    ASSERT(r->type != WAL_ENTRY || (r->entry.position > 0 && r->entry.size == r->value.size));
+    return wal_put(l, r);
 }
 
 /* Whether the record is in a block that is not on disk yet; *at is valid until the next append or
  * callback. */
-bool log_in_memory(const struct log *l, const struct log_place *place, const uint8_t **at)
+bool wal_in_memory(const struct wal *l, const struct wal_location *location, const uint8_t **at)
 {
-    const struct list *queue[] = {&l->flying, &l->sealed};
-    const struct log_block *found = NULL, *b = l->fill;
-    uint64_t sequence = log_place_sequence(l, place);
-    if (b && b->segment->sequence == sequence && place->offset >= b->offset) found = b;
+    const struct list *queue[] = {&l->in_flight, &l->sealed};
+    const struct wal_block *found = NULL, *b = l->open_block;
+    uint64_t sequence = wal_location_sequence(l, location);
+    if (b && b->segment->sequence == sequence && location->offset >= b->offset) found = b;
     for (size_t q = 0; q < 2 && !found; q++) {
         for (struct list *i = queue[q]->next; i != queue[q] && !found; i = i->next) {
-            b = LIST_OF(i, struct log_block, link);
-            if (b->segment->sequence == sequence && place->offset >= b->offset &&
-                place->offset < b->offset + block_disk_size(b))
+            b = LIST_OF(i, struct wal_block, link);
+            if (b->segment->sequence == sequence && location->offset >= b->offset &&
+                location->offset < b->offset + block_disk_size(b))
                 found = b;
         }
     }
-    if (found) *at = found->data + found->lead + (place->offset - found->offset);
+    if (found) *at = found->data + found->header_offset + (location->offset - found->offset);
     return found;
 }
 
 /* ---- writes ---- */
 
-void log_called_back(struct log *l)
+void wal_callback_end(struct wal *l)
 {
     ASSERT(l->pending > 0);
     l->pending--;
     if (l->freed && l->pending == 0) {
         l->freed = false;
-        log_free(l);
+        wal_free(l);
     }
 }
 
-static void report(struct log *l, uint64_t lsn)
+static void report_synced(struct wal *l, uint64_t lsn)
 {
     if (lsn <= l->reported) return;
     l->reported = lsn;
     l->options.synced(l->options.ctx, lsn);
 }
 
-static void settle(struct log *l, struct log_block *b)
+static void block_complete(struct wal *l, struct wal_block *b)
 {
     if (b->count) l->synced = b->lsn + b->count - 1;
     l->oldest_durable = b->oldest;
-    if (b->synced > l->claimed) l->claimed = b->synced;
+    if (b->synced > l->proven_lsn) l->proven_lsn = b->synced;
     b->segment->written = true;
     list_remove(&b->link);
-    l->flying_count--;
+    l->in_flight_count--;
     block_end(l, b);
 }
 
 static void write_done(void *ctx, int error)
 {
-    struct log_block *b = ctx;
-    struct log *l = b->log;
+    struct wal_block *b = ctx;
+    struct wal *l = b->wal;
     if (l->freed) {
-        log_called_back(l);
+        wal_callback_end(l);
         return;
     }
     if (error) {
@@ -228,95 +228,95 @@ static void write_done(void *ctx, int error)
     uint64_t now = io_now(l->io), took = now - b->started;
     l->last_completion = now;
     l->stats.write_ns_total += took;
-    spans_add(&l->stats.took, took / 1000);
+    latency_histogram_add(&l->stats.write_latency, took / 1000);
     if (took > l->stats.write_ns_max) l->stats.write_ns_max = took;
     b->complete = true;
-    while (!list_empty(&l->flying)) {
-        struct log_block *first = LIST_OF(l->flying.next, struct log_block, link);
+    while (!list_empty(&l->in_flight)) {
+        struct wal_block *first = LIST_OF(l->in_flight.next, struct wal_block, link);
         if (!first->complete) break;
-        settle(l, first);
+        block_complete(l, first);
     }
     ASSERT(l->synced <= l->appended);
-    report(l, l->synced);
-    log_called_back(l);
+    report_synced(l, l->synced);
+    wal_callback_end(l);
 }
 
-static void put_headers(struct log *l, struct log_block *b)
+static void put_headers(struct wal *l, struct wal_block *b)
 {
     b->oldest = l->segment[0]->sequence;
     b->synced = l->synced;
-    struct record_block h = {
-        .log_id = l->log_id,
+    struct wal_block_header h = {
+        .wal_id = l->wal_id,
         .sequence = b->segment->sequence,
         .epoch = l->epoch,
         .lsn = b->lsn,
         .synced = b->synced,
         .oldest = b->oldest,
-        .place = (uint32_t)(b->offset / IO_BLOCK),
+        .page_index = (uint32_t)(b->offset / IO_BLOCK),
         .count = b->count,
-        .payload = (uint32_t)(b->size - b->lead - sizeof h),
+        .payload = (uint32_t)(b->size - b->header_offset - sizeof h),
     };
-    block_grow(b, (size_t)record_align(b->size));
-    record_block_put(&h, b->data + b->lead);
-    if (!b->lead) return;
-    struct record_segment head = {
+    block_grow(b, (size_t)wal_align_size(b->size));
+    wal_block_encode(&h, b->data + b->header_offset);
+    if (!b->header_offset) return;
+    struct wal_segment_header head = {
         .pages = (uint32_t)(b->segment->bytes / IO_BLOCK),
-        .log_id = l->log_id,
+        .wal_id = l->wal_id,
         .sequence = b->segment->sequence,
         .epoch = l->epoch,
         .lsn = b->lsn,
         .synced = b->synced,
         .oldest = b->oldest,
     };
-    record_segment_put(&head, b->data);
+    wal_segment_header_encode(&head, b->data);
 }
 
-static void start_write(struct log *l, struct log_block *b)
+static void start_write(struct wal *l, struct wal_block *b)
 {
-    ASSERT(b->segment->file && l->flying_count < LOG_FLYING_MAX);
+    ASSERT(b->segment->file && l->in_flight_count < WAL_IN_FLIGHT_MAX);
     put_headers(l, b);
-    list_push(&l->flying, &b->link);
-    l->flying_count++;
+    list_push(&l->in_flight, &b->link);
+    l->in_flight_count++;
     l->pending++;
     b->started = io_now(l->io);
     b->op = (struct io_write){.data = b->data,
-                              .size = b->lead + block_disk_size(b),
-                              .offset = b->offset - b->lead,
+                              .size = b->header_offset + block_disk_size(b),
+                              .offset = b->offset - b->header_offset,
                               .done = write_done,
                               .ctx = b};
     l->stats.writes++;
     io_file_write(l->io, b->segment->file, &b->op);
-    if (MUTANT(MUTANT_SKIP_LOG_SYNC) && b->count) report(l, b->lsn + b->count - 1);
+    if (MUTANT(MUTANT_SKIP_WAL_SYNC) && b->count) report_synced(l, b->lsn + b->count - 1);
 }
 
 /* Nothing can be written for want of a segment, and a dead one may not be reused before its death
  * is on disk (L4): the block that every segment keeps in reserve says so. It has no record, for all
  * lsns given out are above it in the queue. */
-static void start_notice(struct log *l, const struct log_block *waiting)
+static void start_empty_block(struct wal *l, const struct wal_block *waiting)
 {
-    if (list_empty(&l->dying) || l->flying_count || waiting->segment == l->segment[0]) return;
-    struct log_segment *s = log_segment_of(l, waiting->segment->sequence - 1);
-    const struct log_segment *dead = LIST_OF(l->dying.prev, struct log_segment, link);
+    if (list_empty(&l->retired) || l->in_flight_count || waiting->segment == l->segment[0]) return;
+    struct wal_segment *s = wal_segment_of(l, waiting->segment->sequence - 1);
+    const struct wal_segment *dead = LIST_OF(l->retired.prev, struct wal_segment, link);
     bool durable = dead->sequence < l->oldest_durable;
-    if (!s->file || s->noticed || durable || s->end + IO_BLOCK > s->bytes) return;
-    s->noticed = true;
-    struct log_block *b = block_begin(l, s, waiting->lsn);
+    if (!s->file || s->reserved_block_used || durable || s->end + IO_BLOCK > s->bytes) return;
+    s->reserved_block_used = true;
+    struct wal_block *b = block_begin(l, s, waiting->lsn);
     s->end += IO_BLOCK;
     start_write(l, b);
 }
 
-static void start_writes(struct log *l)
+static void start_writes(struct wal *l)
 {
-    while (l->flying_count < LOG_FLYING_MAX) {
-        struct log_block *b =
-            list_empty(&l->sealed) ? l->fill : LIST_OF(l->sealed.next, struct log_block, link);
+    while (l->in_flight_count < WAL_IN_FLIGHT_MAX) {
+        struct wal_block *b =
+            list_empty(&l->sealed) ? l->open_block : LIST_OF(l->sealed.next, struct wal_block, link);
         if (!b || !b->count) return;
-        if (b == l->fill && log_gathers(l, io_now(l->io))) return;
-        if (!b->segment->file && !log_take_spare(l, b->segment)) {
-            start_notice(l, b);
+        if (b == l->open_block && wal_is_batching(l, io_now(l->io))) return;
+        if (!b->segment->file && !wal_take_spare(l, b->segment)) {
+            start_empty_block(l, b);
             return;
         }
-        if (b == l->fill) seal(l);
+        if (b == l->open_block) block_seal(l);
         list_remove(&b->link);
         start_write(l, b);
     }
@@ -324,81 +324,81 @@ static void start_writes(struct log *l)
 
 /* ---- turns ---- */
 
-static bool nothing_queued(const struct log *l)
+static bool nothing_queued(const struct wal *l)
 {
-    return !l->flying_count && list_empty(&l->sealed) && (!l->fill || !l->fill->count);
+    return !l->in_flight_count && list_empty(&l->sealed) && (!l->open_block || !l->open_block->count);
 }
 
 /* When to write a beat so that what is on disk is proven to be (docs/internals/formats.md, the window);
  * UINT64_MAX: it is. */
-static uint64_t idle_beat_at(const struct log *l)
+static uint64_t idle_marker_at(const struct wal *l)
 {
-    if (!nothing_queued(l) || l->claimed >= l->worth) return UINT64_MAX;
-    return l->last_completion + LOG_IDLE_NS;
+    if (!nothing_queued(l) || l->proven_lsn >= l->last_data_lsn) return UINT64_MAX;
+    return l->last_completion + WAL_IDLE_NS;
 }
 
-void log_turn(struct log *l)
+void wal_end_iteration(struct wal *l)
 {
     uint64_t now = io_now(l->io);
     ASSERT(!l->freed);
-    log_collect(l, now);
-    if (now >= idle_beat_at(l)) log_put(l, &(struct log_record){.type = LOG_BEAT});
+    wal_gc(l, now);
+    if (now >= idle_marker_at(l)) wal_put(l, &(struct wal_record){.type = WAL_MARKER});
     start_writes(l);
-    log_start_reads(l);
+    wal_start_reads(l);
 }
 
-uint64_t log_deadline(const struct log *l)
+uint64_t wal_deadline(const struct wal *l)
 {
-    uint64_t at = idle_beat_at(l);
-    return l->make_failed && l->retry_at < at ? l->retry_at : at;
+    uint64_t at = idle_marker_at(l);
+    return l->create_failed && l->retry_at < at ? l->retry_at : at;
 }
 
-void log_check(const struct log *l)
+void wal_check(const struct wal *l)
 {
     for (uint32_t i = 0; i < l->segment_count; i++) {
-        const struct log_segment *s = l->segment[i];
+        const struct wal_segment *s = l->segment[i];
         ASSERT(s->sequence == l->segment[0]->sequence + i);
         ASSERT(s->end <= s->bytes && s->end % IO_BLOCK == 0);
     }
     ASSERT(l->oldest_durable <= l->segment[0]->sequence);
-    ASSERT(l->synced <= l->reported && l->reported <= l->appended && l->claimed <= l->synced);
+    ASSERT(l->synced <= l->reported && l->reported <= l->appended && l->proven_lsn <= l->synced);
     index_check(l);
 }
 
 /* ---- opening ---- */
 
 struct replay {
-    struct log *log;
-    void (*each)(void *ctx, const struct log_record *);
+    struct wal *wal;
+    void (*each)(void *ctx, const struct wal_record *);
     void *ctx;
 };
 
 static void replay_segment(void *ctx, const struct scan_file *f)
 {
     struct replay *p = ctx;
-    struct log_segment *s = segment_push(p->log, f->h.sequence);
+    struct wal_segment *s = segment_push(p->wal, f->h.sequence);
     snprintf(s->name, sizeof s->name, "%s", f->name);
     s->bytes = f->bytes;
     s->written = true;
 }
 
-static void replay_record(void *ctx, const struct log_place *place, uint64_t lsn,
-                          const struct log_record *r)
+static void replay_record(void *ctx, const struct wal_location *location, uint64_t lsn,
+                          const struct wal_record *r)
 {
     struct replay *p = ctx;
     (void)lsn;
-    index_record(p->log, r, place);
-    if (r->type != LOG_BEAT) p->each(p->ctx, r);
+    index_record(p->wal, r, location);
+    if (r->type != WAL_MARKER) p->each(p->ctx, r);
 }
 
 /* A new log's first segment gets its header under another name, so that a file with a segment's
  * name was a segment once. */
-static int create(struct io *io, const struct log_options *options)
+static int create_first_segment(struct io *io, const struct wal_options *options)
 {
-    uint8_t *raw = mem_alloc(2 * IO_BLOCK), *head = log_align(raw);
+    uint8_t *raw = mem_alloc(2 * IO_BLOCK), *head = wal_align_buffer(raw);
     uint64_t first = options->counter_start + 1;
-    struct record_segment h = {.pages = (uint32_t)(options->segment_bytes / IO_BLOCK),
-                               .log_id = io_random(io) | 1,
+    struct wal_segment_header h = {.pages = (uint32_t)(options->segment_bytes / IO_BLOCK),
+                               .wal_id = io_random(io) | 1,
                                .sequence = first,
                                .epoch = first,
                                .lsn = first,
@@ -407,18 +407,18 @@ static int create(struct io *io, const struct log_options *options)
     io_file_remove(io, "newlog");
     int error = io_file_open(io, "newlog", options->segment_bytes, &f);
     if (!error) {
-        record_segment_put(&h, head);
-        error = io_file_write_now(io, f, head, IO_BLOCK, 0);
+        wal_segment_header_encode(&h, head);
+        error = io_file_write_blocking(io, f, head, IO_BLOCK, 0);
         io_file_close(io, f);
     }
-    if (!error) error = io_file_rename(io, "newlog", LOG_FILE_PREFIX "000001");
+    if (!error) error = io_file_rename(io, "newlog", WAL_FILE_PREFIX "000001");
     mem_free(raw);
     return error;
 }
 
 /* What the chain does not use becomes a spare. A header beyond the cut is wiped first: its sequence
  * will be given out again. */
-static int adopt_spare(struct log *l, struct scan *s, struct scan_file *f)
+static int adopt_spare(struct wal *l, struct scan *s, struct scan_file *f)
 {
     int error = 0;
     if (f->bytes != l->options.segment_bytes || l->spare_count > l->options.spare_segments) {
@@ -426,82 +426,82 @@ static int adopt_spare(struct log *l, struct scan *s, struct scan_file *f)
         f->file = NULL;
         return io_file_remove(l->io, f->name);
     }
-    if (f->head == RECORD_OK && f->h.sequence >= s->oldest) {
+    if (f->header_state == WAL_DECODE_OK && f->h.sequence >= s->oldest) {
         uint8_t *raw = mem_zalloc(2 * IO_BLOCK);
-        error = io_file_write_now(l->io, f->file, log_align(raw), IO_BLOCK, 0);
+        error = io_file_write_blocking(l->io, f->file, wal_align_buffer(raw), IO_BLOCK, 0);
         mem_free(raw);
     }
     if (error) return error;
-    log_add_spare(l, f->file, f->name);
+    wal_add_spare(l, f->file, f->name);
     f->file = NULL;
     return 0;
 }
 
-static int adopt(struct log *l, struct scan *s)
+static int adopt_scan(struct wal *l, struct scan *s)
 {
     for (uint32_t i = 0; i < s->count; i++) {
         struct scan_file *f = &s->file[i];
-        uint64_t number = strtoull(f->name + strlen(LOG_FILE_PREFIX), NULL, 10);
+        uint64_t number = strtoull(f->name + strlen(WAL_FILE_PREFIX), NULL, 10);
         if (number >= l->next_name) l->next_name = number + 1;
         if (f->live) {
-            log_segment_of(l, f->h.sequence)->file = f->file;
+            wal_segment_of(l, f->h.sequence)->file = f->file;
             f->file = NULL;
         } else {
             int error = adopt_spare(l, s, f);
             if (error) return error;
         }
     }
-    l->log_id = s->log_id;
+    l->wal_id = s->wal_id;
     l->epoch = (s->epoch_max > s->end.epoch ? s->epoch_max : s->end.epoch) + 1;
-    l->appended = l->synced = l->reported = l->claimed = l->worth = s->end.lsn;
+    l->appended = l->synced = l->reported = l->proven_lsn = l->last_data_lsn = s->end.lsn;
     l->oldest_durable = s->oldest;
     for (uint32_t i = 0; i < l->segment_count; i++) l->segment[i]->end = l->segment[i]->bytes;
     tail_segment(l)->end = s->offset;
     return 0;
 }
 
-static struct log *new_log(struct io *io, const struct log_options *options)
+static struct wal *wal_alloc(struct io *io, const struct wal_options *options)
 {
-    struct log *l = mem_zalloc(sizeof *l);
+    struct wal *l = mem_zalloc(sizeof *l);
     l->io = io;
     l->options = *options;
     l->next_name = 1;
     l->last_completion = io_now(io);
-    list_init(&l->dying);
+    list_init(&l->retired);
     list_init(&l->sealed);
-    list_init(&l->flying);
+    list_init(&l->in_flight);
     list_init(&l->idle_blocks);
     list_init(&l->reads);
     list_init(&l->reading);
     return l;
 }
 
-enum log_open_result log_open(struct io *io, const struct log_options *options,
-                              void (*each)(void *ctx, const struct log_record *), void *each_ctx,
-                              struct log **out, char *error, size_t error_size)
+enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
+                              void (*each)(void *ctx, const struct wal_record *), void *each_ctx,
+                              struct wal **out, char *error, size_t error_size)
 {
     ASSERT(options->segment_bytes % IO_BLOCK == 0 && options->segment_bytes >= 8 * IO_BLOCK);
     ASSERT(options->segment_bytes <= 1u << 30);
     *out = NULL;
     struct scan s;
-    struct log *l = new_log(io, options);
+    struct wal *l = wal_alloc(io, options);
     struct replay replay = {l, each, each_ctx};
     struct scan_sink sink = {.segment = replay_segment, .record = replay_record, .ctx = &replay};
-    enum log_open_result e = scan_run(&s, io, &sink);
+    enum wal_open_result e = scan_run(&s, io, &sink);
     if (!e && s.count == 0) {
-        int failed = create(io, options);
+        int failed = create_first_segment(io, options);
         if (failed)
             snprintf(s.message, sizeof s.message, "cannot make the first log segment: %s",
                      strerror(-failed));
         scan_deinit(&s);
-        e = failed ? LOG_E_IO : scan_run(&s, io, &sink);
+        e = failed ? WAL_E_IO : scan_run(&s, io, &sink);
     }
     if (!e) {
-        int failed = adopt(l, &s);
+        int failed = adopt_scan(l, &s);
         if (failed)
             snprintf(s.message, sizeof s.message, "cannot reuse old log segments: %s",
                      strerror(-failed));
-        e = failed ? LOG_E_IO : LOG_OPENED;
+        e = failed ? WAL_E_IO : WAL_OPENED;
     }
     snprintf(error, error_size, "%s", e ? s.message : "");
     if (!e && s.torn)
@@ -510,30 +510,30 @@ enum log_open_result log_open(struct io *io, const struct log_options *options,
                  (unsigned long long)s.end.lsn);
     scan_deinit(&s);
     if (e) {
-        log_free(l);
+        wal_free(l);
         return e;
     }
     /* The first block of this opening proves all that was replayed and, by its epoch, ends what was
      * cut for good. */
-    log_put(l, &(struct log_record){.type = LOG_BEAT});
+    wal_put(l, &(struct wal_record){.type = WAL_MARKER});
     *out = l;
-    return LOG_OPENED;
+    return WAL_OPENED;
 }
 
 /* ---- ending ---- */
 
-static void destroy(struct log *l, bool close)
+static void destroy(struct wal *l, bool close)
 {
     struct list *link;
-    struct list *queue[] = {&l->sealed, &l->flying, &l->idle_blocks};
+    struct list *queue[] = {&l->sealed, &l->in_flight, &l->idle_blocks};
     for (size_t q = 0; q < 3; q++)
-        while ((link = list_pop(queue[q]))) block_free(LIST_OF(link, struct log_block, link));
-    if (l->fill) block_free(l->fill);
-    log_free_reads(l);
+        while ((link = list_pop(queue[q]))) block_free(LIST_OF(link, struct wal_block, link));
+    if (l->open_block) block_free(l->open_block);
+    wal_free_reads(l);
     index_deinit(l);
-    for (uint32_t i = 0; i < l->segment_count; i++) list_push(&l->dying, &l->segment[i]->link);
-    while ((link = list_pop(&l->dying))) {
-        struct log_segment *s = LIST_OF(link, struct log_segment, link);
+    for (uint32_t i = 0; i < l->segment_count; i++) list_push(&l->retired, &l->segment[i]->link);
+    while ((link = list_pop(&l->retired))) {
+        struct wal_segment *s = LIST_OF(link, struct wal_segment, link);
         if (s->file && close) io_file_close(l->io, s->file);
         mem_free(s);
     }
@@ -543,7 +543,7 @@ static void destroy(struct log *l, bool close)
     mem_free(l);
 }
 
-void log_free(struct log *l)
+void wal_free(struct wal *l)
 {
     if (!l) return;
     if (l->pending)
@@ -553,69 +553,69 @@ void log_free(struct log *l)
         destroy(l, true);
 }
 
-void log_abandon(struct log *l)
+void wal_abandon(struct wal *l)
 {
     if (l) destroy(l, false);
 }
 
 /* ---- facts ---- */
 
-uint64_t log_synced(const struct log *l)
+uint64_t wal_synced(const struct wal *l)
 {
     return l->reported;
 }
 
-uint64_t log_appended(const struct log *l)
+uint64_t wal_appended(const struct wal *l)
 {
     return l->appended;
 }
 
-uint64_t log_first(const struct log *l, uint32_t group)
+uint64_t wal_first(const struct wal *l, uint32_t group)
 {
-    const struct log_group *g = map_get(&l->groups, group);
+    const struct wal_group *g = map_get(&l->groups, group);
     return g ? index_first(g) : 0;
 }
 
-bool log_has_group(const struct log *l, uint32_t group)
+bool wal_has_group(const struct wal *l, uint32_t group)
 {
     return map_get(&l->groups, group) != NULL;
 }
 
-void log_set_floor(struct log *l, uint32_t group, uint64_t floor)
+void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor)
 {
-    struct log_group *g = index_group(l, group);
+    struct wal_group *g = index_group(l, group);
     if (g) index_set_floor(l, g, floor);
 }
 
-void log_drop_group(struct log *l, uint32_t group)
+void wal_drop_group(struct wal *l, uint32_t group)
 {
-    log_put(l, &(struct log_record){.type = LOG_DROP, .group = group});
+    wal_put(l, &(struct wal_record){.type = WAL_DROP, .group = group});
 }
 
-uint64_t log_write_age(const struct log *l, uint64_t now)
+uint64_t wal_write_age(const struct wal *l, uint64_t now)
 {
-    if (list_empty(&l->flying)) return 0;
-    uint64_t started = LIST_OF(l->flying.next, struct log_block, link)->started;
+    if (list_empty(&l->in_flight)) return 0;
+    uint64_t started = LIST_OF(l->in_flight.next, struct wal_block, link)->started;
     return now > started ? now - started : 0;
 }
 
-bool log_gathers(const struct log *l, uint64_t now)
+bool wal_is_batching(const struct wal *l, uint64_t now)
 {
-    return l->flying_count && now >= l->hurry_until && log_write_age(l, now) < LOG_GATHER_NS &&
-           LIST_OF(l->flying.prev, struct log_block, link)->count >= LOG_GATHER_RECORDS;
+    return l->in_flight_count && now >= l->no_batching_until && wal_write_age(l, now) < WAL_BATCHING_NS &&
+           LIST_OF(l->in_flight.prev, struct wal_block, link)->count >= WAL_BATCHING_RECORDS;
 }
 
-void log_hurry(struct log *l, uint64_t until)
+void wal_suspend_batching(struct wal *l, uint64_t until)
 {
-    l->hurry_until = until;
+    l->no_batching_until = until;
 }
 
-uint64_t log_last_completion(const struct log *l)
+uint64_t wal_last_completion(const struct wal *l)
 {
     return l->last_completion;
 }
 
-void log_stats(const struct log *l, struct log_stats *out)
+void wal_stats(const struct wal *l, struct wal_stats *out)
 {
     *out = l->stats;
     out->segments = l->segment_count;

@@ -18,15 +18,15 @@
 #include "base/histogram.h"
 #include "paxos/paxos.h"
 
-enum log_record_type {
-    LOG_PROMISE = 1, /* promised */
-    LOG_ENTRY,       /* entry, value, chosen */
-    LOG_CHOSEN,      /* chosen */
-    LOG_BEAT,        /* nothing: proves that the device completes writes */
-    LOG_DROP,        /* group forgotten: records before it do not count */
+enum wal_record_type {
+    WAL_PROMISE = 1, /* promised */
+    WAL_ENTRY,       /* entry, value, chosen */
+    WAL_CHOSEN,      /* chosen */
+    WAL_MARKER,        /* nothing: proves that the device completes writes */
+    WAL_DROP,        /* group forgotten: records before it do not count */
 };
 
-struct log_record {
+struct wal_record {
     uint8_t type;
     uint32_t group;
     uint16_t replica; /* whose record: a replica's id in that group; a lost disk comes back under
@@ -38,7 +38,7 @@ struct log_record {
         value; /* borrowed: on append copied at once; on replay and read valid during the call */
 };
 
-struct log_options {
+struct wal_options {
     uint64_t
         segment_bytes; /* 64 MiB; must hold the largest entry (33 MiB); the simulator uses less */
     uint64_t quota_bytes; /* segments beyond it: log_pressure() says which group holds the oldest */
@@ -49,13 +49,13 @@ struct log_options {
     void *ctx;
 };
 
-struct log;
+struct wal;
 
-enum log_open_result {
-    LOG_OPENED, /* a torn tail, if there was one, was cut */
-    LOG_E_IO,
-    LOG_E_FORMAT,  /* another version, or not a log */
-    LOG_E_CORRUPT, /* damage below what was synced: never cut; the node must not start with this
+enum wal_open_result {
+    WAL_OPENED, /* a torn tail, if there was one, was cut */
+    WAL_E_IO,
+    WAL_E_FORMAT,  /* another version, or not a log */
+    WAL_E_CORRUPT, /* damage below what was synced: never cut; the node must not start with this
                       data */
 };
 
@@ -65,102 +65,102 @@ enum log_open_result {
  * failure *out is NULL (records of a sound beginning may have been replayed), and `error` has one
  * line that says what and where (segment, offset) and what to do. On success `error` is empty, or
  * has a line for the operator: a torn tail was cut. */
-enum log_open_result log_open(struct io *io, const struct log_options *options,
-                              void (*each)(void *ctx, const struct log_record *), void *each_ctx,
-                              struct log **out, char *error, size_t error_size);
+enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
+                              void (*each)(void *ctx, const struct wal_record *), void *each_ctx,
+                              struct wal **out, char *error, size_t error_size);
 /* Ends without waiting for writes: no callback of the log's user is called any more (reads asked
  * for are dropped). Buffers that the io still holds are freed as it calls back, so free the io
  * after this. Not from inside a callback of the log. */
-void log_free(struct log *l);
+void wal_free(struct wal *l);
 /* After a simulated crash: the io has forgotten its files and will never call back. Frees at once
  * and does not touch the io. */
-void log_abandon(struct log *l);
+void wal_abandon(struct wal *l);
 
 /* Queues a record; returns its lsn. The bytes are copied (value included). */
-uint64_t log_append(struct log *l, const struct log_record *r);
+uint64_t wal_append(struct wal *l, const struct wal_record *r);
 /* Call once at the end of each turn: starts writing what is queued, if a write may start now. */
-void log_turn(struct log *l);
+void wal_end_iteration(struct wal *l);
 /* When (io_now) log_turn should be called even if nothing happens; UINT64_MAX: never. A beat a few
  * ms after the last write narrows the window in which damage looks like a torn write
  * (docs/internals/formats.md), and a full disk is tried again each second. */
-uint64_t log_deadline(const struct log *l);
-uint64_t log_synced(const struct log *l);
-uint64_t log_appended(const struct log *l);
+uint64_t wal_deadline(const struct wal *l);
+uint64_t wal_synced(const struct wal *l);
+uint64_t wal_appended(const struct wal *l);
 
-enum log_room {
-    LOG_ROOM_OK,
-    LOG_ROOM_LOW,  /* no spare segment, or no room for the reserve: refuse client writes */
-    LOG_ROOM_NONE, /* what little is left, of the disk or of the last segment, is for what lets
+enum wal_space_state {
+    WAL_SPACE_OK,
+    WAL_SPACE_LOW,  /* no spare segment, or no room for the reserve: refuse client writes */
+    WAL_SPACE_NONE, /* what little is left, of the disk or of the last segment, is for what lets
                       segments die; appends may wait until room appears: accept nothing new */
 };
-enum log_room log_room(const struct log *l);
+enum wal_space_state wal_space_state(const struct wal *l);
 
 /* Everything in the log goes to the engine once, and only then do segments die. So the log leaves
  * room for it: flush_bytes is what the engine has yet to write, merge_bytes what it should have
  * besides to merge in. No segment is made that leaves less than flush_bytes and a margin of half a
  * segment; without room for both and the margin, it is LOW; with hardly flush_bytes, NONE. Looks at
  * the disk: call it some times a second. */
-void log_set_reserve(struct log *l, uint64_t flush_bytes, uint64_t merge_bytes);
+void wal_set_reserve(struct wal *l, uint64_t flush_bytes, uint64_t compaction_bytes);
 /* Somebody else took the room, and the engine could not write: gives up a spare segment for it, if
  * there is one and the last segment is not short of room. */
-void log_yield(struct log *l);
+void wal_release_spare(struct wal *l);
 
 /* Entries below `floor` of the group are not needed any more (flushed by the engine, and no
  * straggler wants them). Segments in which nothing is live are recycled; a promise that lives only
  * in such a segment is rewritten first. */
-void log_set_floor(struct log *l, uint32_t group, uint64_t floor);
+void wal_set_floor(struct wal *l, uint32_t group, uint64_t floor);
 /* First position of the group that can still be read; 0: none. */
-uint64_t log_first(const struct log *l, uint32_t group);
+uint64_t wal_first(const struct wal *l, uint32_t group);
 /* When over the quota, or the disk is full: a group whose entries keep the oldest segment alive
  * (flush it, then raise its floor). Groups with little in it are moved to the tail instead. False:
  * no pressure. */
-bool log_pressure(const struct log *l, uint32_t *group);
+bool wal_pressure(const struct wal *l, uint32_t *group);
 /* Whether the log contains anything of the group (a replica that should exist but has no records
  * has lost its disk). */
-bool log_has_group(const struct log *l, uint32_t group);
-void log_drop_group(struct log *l, uint32_t group); /* appends LOG_DROP */
+bool wal_has_group(const struct wal *l, uint32_t group);
+void wal_drop_group(struct wal *l, uint32_t group); /* appends LOG_DROP */
 
 /* Reads entries of `group` from `position` up to `last` inclusive, at most bytes_max of values (at
  * least one entry). `done` is called once, never from inside this call but from log_turn or later:
  * count entries, consecutive positions from `position` on, borrowed for the call. They may be fewer
  * than asked for: ask again behind the last. count 0: not readable here (below log_first, a
  * position never accepted here, dropped meanwhile, or damaged on disk). */
-struct log_read {
+struct wal_read {
     uint32_t group;
     uint64_t position, last;
     uint32_t bytes_max;
-    void (*done)(void *ctx, struct log_read *r, const struct log_record *records, uint32_t count);
+    void (*done)(void *ctx, struct wal_read *r, const struct wal_record *records, uint32_t count);
     void *ctx;
 };
-void log_read(struct log *l, struct log_read *r); /* r lives until done */
+void wal_read(struct wal *l, struct wal_read *r); /* r lives until done */
 
 /* ns since the oldest write in flight began (0: none), and when a write last completed (io_now). */
-uint64_t log_write_age(const struct log *l, uint64_t now);
-uint64_t log_last_completion(const struct log *l);
+uint64_t wal_write_age(const struct wal *l, uint64_t now);
+uint64_t wal_last_completion(const struct wal *l);
 /* A write of several records is under way, and not slow yet (no deadline says when it is). What is
  * appended now waits for its end, unless it fills a block; so whoever can make one record of many
  * may as well wait too. Behind a single record nothing waits: few ask then, and each for its
  * answer. */
-bool log_gathers(const struct log *l, uint64_t now);
-void log_hurry(struct log *l, uint64_t until); /* it does not gather before then (io_now) */
+bool wal_is_batching(const struct wal *l, uint64_t now);
+void wal_suspend_batching(struct wal *l, uint64_t until); /* it does not gather before then (io_now) */
 
-struct log_stats {
+struct wal_stats {
     uint64_t records, bytes, writes, segments, segment_bytes, recycled, write_ns_total,
         write_ns_max;
     uint64_t
         read_errors; /* reads that failed, or found damaged records (which are not handed out) */
     uint64_t reserve_bytes; /* see log_set_reserve */
-    struct spans took;      /* writes */
+    struct latency_histogram write_latency;      /* writes */
 };
-void log_stats(const struct log *l, struct log_stats *out);
+void wal_stats(const struct wal *l, struct wal_stats *out);
 
 /* Walks the invariants of segments and index (wal_internal.h), ASSERTing each. Costs time in
  * proportion to the live entries. */
-void log_check(const struct log *l);
+void wal_check(const struct wal *l);
 
 /* For people: walks the segments in a directory without changing them; prints one line a record
  * (dump) or only a summary and all damage (check). 0: sound; 1: torn tail only; 2: corrupt or
  * unreadable. */
-int log_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx);
+int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx);
 
 #endif

@@ -7,26 +7,26 @@
 #include "base/mem.h"
 #include "store/wal_internal.h"
 
-struct log_group *index_group(struct log *l, uint32_t id)
+struct wal_group *index_group(struct wal *l, uint32_t id)
 {
     if (l->group_cache && l->group_cache->id == id) return l->group_cache;
-    struct log_group *g = map_get(&l->groups, id);
+    struct wal_group *g = map_get(&l->groups, id);
     if (g) l->group_cache = g;
     return g;
 }
 
 /* ---- runs: live places by segment ---- */
 
-static uint32_t run_find(const struct log_group *g, uint64_t sequence)
+static uint32_t run_find(const struct wal_group *g, uint64_t sequence)
 {
     for (uint32_t i = g->run_count; i-- > 0;)
         if (g->run[i].sequence == sequence) return i;
     return g->run_count;
 }
 
-static void run_add(struct log *l, struct log_group *g, const struct log_place *p)
+static void run_add(struct wal *l, struct wal_group *g, const struct wal_location *p)
 {
-    uint64_t sequence = log_place_sequence(l, p);
+    uint64_t sequence = wal_location_sequence(l, p);
     struct index_run *last = g->run_count ? &g->run[g->run_count - 1] : NULL;
     if (!last || last->sequence != sequence) {
         ASSERT(!last || last->sequence < sequence);
@@ -39,19 +39,19 @@ static void run_add(struct log *l, struct log_group *g, const struct log_place *
     }
     last->live++;
     last->bytes += p->size;
-    log_segment_of(l, sequence)->live++;
+    wal_segment_of(l, sequence)->live++;
 }
 
 /* replaced: by the record that was just appended; else the engine has it. */
-static void run_remove(struct log *l, struct log_group *g, const struct log_place *p, bool replaced)
+static void run_remove(struct wal *l, struct wal_group *g, const struct wal_location *p, bool replaced)
 {
-    uint64_t sequence = log_place_sequence(l, p);
+    uint64_t sequence = wal_location_sequence(l, p);
     uint32_t i = run_find(g, sequence);
     ASSERT(i < g->run_count && g->run[i].live > 0);
-    struct log_segment *s = log_segment_of(l, sequence);
+    struct wal_segment *s = wal_segment_of(l, sequence);
     ASSERT(s->live > 0);
     s->live--;
-    if (replaced) s->dead_lsn = l->appended;
+    if (replaced) s->superseded_lsn = l->appended;
     g->run[i].live--;
     g->run[i].bytes -= p->size;
     if (g->run[i].live) return;
@@ -62,7 +62,7 @@ static void run_remove(struct log *l, struct log_group *g, const struct log_plac
 /* ---- pages ---- */
 
 /* First page whose number is not below `number`. */
-static uint32_t page_lower(const struct log_group *g, uint64_t number)
+static uint32_t page_lower(const struct wal_group *g, uint64_t number)
 {
     uint32_t low = 0, high = g->page_count;
     if (high && g->page[high - 1]->number < number) return high;
@@ -77,7 +77,7 @@ static uint32_t page_lower(const struct log_group *g, uint64_t number)
     return low;
 }
 
-static struct index_page *page_get(struct log_group *g, uint64_t number)
+static struct index_page *page_get(struct wal_group *g, uint64_t number)
 {
     uint32_t i = page_lower(g, number);
     if (i < g->page_count && g->page[i]->number == number) return g->page[i];
@@ -92,65 +92,65 @@ static struct index_page *page_get(struct log_group *g, uint64_t number)
     return g->page[i];
 }
 
-const struct log_place *index_find(const struct log_group *g, uint64_t position)
+const struct wal_location *index_find(const struct wal_group *g, uint64_t position)
 {
     uint32_t i = page_lower(g, position / INDEX_PAGE);
     if (position < g->floor || i == g->page_count || g->page[i]->number != position / INDEX_PAGE)
         return NULL;
-    const struct log_place *p = &g->page[i]->place[position % INDEX_PAGE];
+    const struct wal_location *p = &g->page[i]->location[position % INDEX_PAGE];
     return p->size ? p : NULL;
 }
 
-uint64_t index_first(const struct log_group *g)
+uint64_t index_first(const struct wal_group *g)
 {
     for (uint32_t i = 0; i < g->page_count; i++)
         for (uint32_t k = 0; g->page[i]->live && k < INDEX_PAGE; k++)
-            if (g->page[i]->place[k].size) return g->page[i]->number * INDEX_PAGE + k;
+            if (g->page[i]->location[k].size) return g->page[i]->number * INDEX_PAGE + k;
     return 0;
 }
 
-uint64_t index_first_in(const struct log_group *g, uint64_t sequence)
+uint64_t index_first_in(const struct wal_group *g, uint64_t sequence)
 {
     for (uint32_t i = 0; i < g->page_count; i++) {
         const struct index_page *page = g->page[i];
         for (uint32_t k = 0; k < INDEX_PAGE; k++)
-            if (page->place[k].size && page->place[k].segment_tag == (uint32_t)sequence)
+            if (page->location[k].size && page->location[k].segment_tag == (uint32_t)sequence)
                 return page->number * INDEX_PAGE + k;
     }
     return 0;
 }
 
-static void forget_below(struct log *l, struct log_group *g, struct index_page *p, uint64_t floor)
+static void forget_below(struct wal *l, struct wal_group *g, struct index_page *p, uint64_t floor)
 {
     uint64_t from = p->number * INDEX_PAGE;
     for (uint32_t k = 0; k < INDEX_PAGE && from + k < floor; k++) {
-        if (!p->place[k].size) continue;
-        run_remove(l, g, &p->place[k], false);
-        p->place[k] = (struct log_place){0};
+        if (!p->location[k].size) continue;
+        run_remove(l, g, &p->location[k], false);
+        p->location[k] = (struct wal_location){0};
         p->live--;
     }
 }
 
-void index_set_floor(struct log *l, struct log_group *g, uint64_t floor)
+void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor)
 {
     if (floor <= g->floor) return;
     g->floor = floor;
-    uint32_t gone = 0;
-    while (gone < g->page_count && g->page[gone]->number * INDEX_PAGE < floor) {
-        forget_below(l, g, g->page[gone], floor);
-        if (g->page[gone]->live) break;
-        mem_free(g->page[gone++]);
+    uint32_t freed = 0;
+    while (freed < g->page_count && g->page[freed]->number * INDEX_PAGE < floor) {
+        forget_below(l, g, g->page[freed], floor);
+        if (g->page[freed]->live) break;
+        mem_free(g->page[freed++]);
     }
-    if (!gone) return;
-    memmove(g->page, g->page + gone, (g->page_count - gone) * sizeof(struct index_page *));
-    g->page_count -= gone;
+    if (!freed) return;
+    memmove(g->page, g->page + freed, (g->page_count - freed) * sizeof(struct index_page *));
+    g->page_count -= freed;
 }
 
 /* ---- records ---- */
 
-static struct log_group *group_get(struct log *l, uint32_t id)
+static struct wal_group *group_get(struct wal *l, uint32_t id)
 {
-    struct log_group *g = index_group(l, id);
+    struct wal_group *g = index_group(l, id);
     if (g) return g;
     g = mem_zalloc(sizeof *g);
     g->id = id;
@@ -158,61 +158,61 @@ static struct log_group *group_get(struct log *l, uint32_t id)
     return l->group_cache = g;
 }
 
-static void promise_remove(struct log *l, const struct log_group *g)
+static void promise_remove(struct wal *l, const struct wal_group *g)
 {
     if (!g->promise_sequence) return;
-    struct log_segment *s = log_segment_of(l, g->promise_sequence);
+    struct wal_segment *s = wal_segment_of(l, g->promise_sequence);
     ASSERT(s->promises > 0);
     s->promises--;
-    s->dead_lsn = l->appended;
+    s->superseded_lsn = l->appended;
 }
 
-static void note_promise(struct log *l, struct log_group *g, paxos_ballot ballot, uint64_t sequence)
+static void note_promise(struct wal *l, struct wal_group *g, paxos_ballot ballot, uint64_t sequence)
 {
     if (ballot < g->promised) return;
     g->promised = ballot;
     if (g->promise_sequence == sequence) return;
     promise_remove(l, g);
     g->promise_sequence = sequence;
-    log_segment_of(l, sequence)->promises++;
+    wal_segment_of(l, sequence)->promises++;
 }
 
-static void note_entry(struct log *l, struct log_group *g, uint64_t position,
-                       const struct log_place *place)
+static void note_entry(struct wal *l, struct wal_group *g, uint64_t position,
+                       const struct wal_location *location)
 {
     if (position < g->floor) return;
     struct index_page *p = page_get(g, position / INDEX_PAGE);
-    struct log_place *at = &p->place[position % INDEX_PAGE];
+    struct wal_location *at = &p->location[position % INDEX_PAGE];
     if (at->size)
         run_remove(l, g, at, true);
     else
         p->live++;
-    *at = *place;
+    *at = *location;
     run_add(l, g, at);
 }
 
-void index_record(struct log *l, const struct log_record *r, const struct log_place *place)
+void index_record(struct wal *l, const struct wal_record *r, const struct wal_location *location)
 {
-    if (r->type == LOG_BEAT) return;
-    if (r->type == LOG_DROP) {
+    if (r->type == WAL_MARKER) return;
+    if (r->type == WAL_DROP) {
         index_drop(l, r->group);
         return;
     }
-    struct log_group *g = group_get(l, r->group);
-    uint64_t sequence = log_place_sequence(l, place);
+    struct wal_group *g = group_get(l, r->group);
+    uint64_t sequence = wal_location_sequence(l, location);
     g->replica = r->replica;
     if (r->chosen > g->chosen) g->chosen = r->chosen;
-    if (r->type == LOG_PROMISE) note_promise(l, g, r->promised, sequence);
-    if (r->type == LOG_ENTRY) {
+    if (r->type == WAL_PROMISE) note_promise(l, g, r->promised, sequence);
+    if (r->type == WAL_ENTRY) {
         note_promise(l, g, r->entry.ballot, sequence);
-        note_entry(l, g, r->entry.position, place);
+        note_entry(l, g, r->entry.position, location);
     }
     /* A group of which nothing but a watermark is known must stay known all the same
      * (log_has_group). */
     if (!g->promise_sequence) note_promise(l, g, 0, sequence);
 }
 
-static void group_free(struct log_group *g)
+static void group_free(struct wal_group *g)
 {
     for (uint32_t i = 0; i < g->page_count; i++) mem_free(g->page[i]);
     mem_free(g->page);
@@ -220,19 +220,19 @@ static void group_free(struct log_group *g)
     mem_free(g);
 }
 
-void index_drop(struct log *l, uint32_t id)
+void index_drop(struct wal *l, uint32_t id)
 {
-    struct log_group *g = map_remove(&l->groups, id);
+    struct wal_group *g = map_remove(&l->groups, id);
     if (!g) return;
     for (uint32_t i = 0; i < g->run_count; i++)
-        log_segment_of(l, g->run[i].sequence)->dead_lsn = l->appended;
+        wal_segment_of(l, g->run[i].sequence)->superseded_lsn = l->appended;
     index_set_floor(l, g, UINT64_MAX);
     promise_remove(l, g);
     l->group_cache = NULL;
     group_free(g);
 }
 
-void index_deinit(struct log *l)
+void index_deinit(struct wal *l)
 {
     size_t at = 0;
     uint64_t id;
@@ -242,27 +242,27 @@ void index_deinit(struct log *l)
     l->group_cache = NULL;
 }
 
-static void group_check(const struct log *l, const struct log_group *g, uint64_t *live)
+static void group_check(const struct wal *l, const struct wal_group *g, uint64_t *live)
 {
-    uint64_t places = 0, runs = 0;
+    uint64_t locations = 0, runs = 0;
     for (uint32_t i = 0; i < g->page_count; i++) {
         const struct index_page *p = g->page[i];
         uint32_t here = 0;
         ASSERT(i == 0 || g->page[i - 1]->number < p->number);
         for (uint32_t k = 0; k < INDEX_PAGE; k++) {
-            if (!p->place[k].size) continue;
+            if (!p->location[k].size) continue;
             here++;
             ASSERT(p->number * INDEX_PAGE + k >= g->floor);
-            live[log_place_sequence(l, &p->place[k]) - l->segment[0]->sequence]++;
+            live[wal_location_sequence(l, &p->location[k]) - l->segment[0]->sequence]++;
         }
         ASSERT(here == p->live);
-        places += here;
+        locations += here;
     }
     for (uint32_t i = 0; i < g->run_count; i++) runs += g->run[i].live;
-    ASSERT(places == runs);
+    ASSERT(locations == runs);
 }
 
-void index_check(const struct log *l)
+void index_check(const struct wal *l)
 {
     uint64_t *live = mem_zalloc(l->segment_count * sizeof *live),
              *promises = mem_zalloc(l->segment_count * sizeof *live);
@@ -271,7 +271,7 @@ void index_check(const struct log *l)
     void *g;
     while (map_next(&l->groups, &at, &id, &g)) {
         group_check(l, g, live);
-        promises[((struct log_group *)g)->promise_sequence - l->segment[0]->sequence]++;
+        promises[((struct wal_group *)g)->promise_sequence - l->segment[0]->sequence]++;
     }
     for (uint32_t i = 0; i < l->segment_count; i++) {
         ASSERT(l->segment[i]->live == live[i]);

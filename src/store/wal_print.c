@@ -9,7 +9,7 @@ struct print {
     bool dump;
     void (*line)(void *ctx, const char *text);
     void *ctx;
-    uint64_t segments, blocks, records[LOG_DROP + 1], bytes;
+    uint64_t segments, blocks, records[WAL_DROP + 1], bytes;
 };
 
 static void print_line(struct print *p, const char *format, ...)
@@ -35,7 +35,7 @@ static void print_segment(void *ctx, const struct scan_file *f)
                    f->name, f->h.sequence, f->h.epoch, f->h.lsn, f->bytes);
 }
 
-static void print_block(void *ctx, const struct scan_file *f, const struct record_block *h)
+static void print_block(void *ctx, const struct scan_file *f, const struct wal_block_header *h)
 {
     struct print *p = ctx;
     p->blocks++;
@@ -43,11 +43,11 @@ static void print_block(void *ctx, const struct scan_file *f, const struct recor
         print_line(p,
                    "%s+%" PRIu64 " block epoch=%" PRIu64 " lsn=%" PRIu64
                    " records=%u payload=%u synced=%" PRIu64 " oldest=%" PRIu64,
-                   f->name, (uint64_t)h->place * IO_BLOCK, h->epoch, h->lsn, h->count, h->payload,
+                   f->name, (uint64_t)h->page_index * IO_BLOCK, h->epoch, h->lsn, h->count, h->payload,
                    h->synced, h->oldest);
 }
 
-static void print_entry(struct print *p, uint64_t lsn, const struct log_record *r)
+static void print_entry(struct print *p, uint64_t lsn, const struct wal_record *r)
 {
     static const char *const kind[] = {"noop", "data", "config"};
     const struct paxos_entry *e = &r->entry;
@@ -56,30 +56,30 @@ static void print_entry(struct print *p, uint64_t lsn, const struct log_record *
                ".%u born=%" PRIu64 ".%u"
                " base=%" PRIu64 "@%" PRIu64 ".%u %s size=%u hash=%016" PRIx64 " chosen=%" PRIu64,
                lsn, r->group, r->replica, e->position, paxos_ballot_round(e->ballot),
-               paxos_ballot_replica(e->ballot), paxos_ballot_round(e->born),
-               paxos_ballot_replica(e->born), e->base.position, paxos_ballot_round(e->base.born),
-               paxos_ballot_replica(e->base.born), kind[e->kind], e->size, e->hash, r->chosen);
+               paxos_ballot_replica(e->ballot), paxos_ballot_round(e->origin),
+               paxos_ballot_replica(e->origin), e->base.position, paxos_ballot_round(e->base.origin),
+               paxos_ballot_replica(e->base.origin), kind[e->kind], e->size, e->hash, r->chosen);
 }
 
-static void print_record(void *ctx, const struct log_place *place, uint64_t lsn,
-                         const struct log_record *r)
+static void print_record(void *ctx, const struct wal_location *location, uint64_t lsn,
+                         const struct wal_record *r)
 {
     struct print *p = ctx;
     p->records[r->type]++;
-    p->bytes += place->size;
+    p->bytes += location->size;
     if (!p->dump) return;
-    if (r->type == LOG_ENTRY)
+    if (r->type == WAL_ENTRY)
         print_entry(p, lsn, r);
-    else if (r->type == LOG_PROMISE)
+    else if (r->type == WAL_PROMISE)
         print_line(
             p, "  %" PRIu64 " promise group=%u replica=%u ballot=%" PRIu64 ".%u chosen=%" PRIu64,
             lsn, r->group, r->replica, paxos_ballot_round(r->promised),
             paxos_ballot_replica(r->promised), r->chosen);
-    else if (r->type == LOG_BEAT)
+    else if (r->type == WAL_MARKER)
         print_line(p, "  %" PRIu64 " beat", lsn);
     else
         print_line(p, "  %" PRIu64 " %s group=%u replica=%u chosen=%" PRIu64, lsn,
-                   record_type_name(r->type), r->group, r->replica, r->chosen);
+                   wal_record_type_name(r->type), r->group, r->replica, r->chosen);
 }
 
 static void print_summary(struct print *p, const struct scan *s)
@@ -88,19 +88,19 @@ static void print_summary(struct print *p, const struct scan *s)
                "%" PRIu64 " segments, %" PRIu64 " blocks, last lsn %" PRIu64 ", %" PRIu64
                " bytes of records:",
                p->segments, p->blocks, s->end.lsn, p->bytes);
-    for (uint8_t t = LOG_PROMISE; t <= LOG_DROP; t++)
-        print_line(p, "  %s %" PRIu64, record_type_name(t), p->records[t]);
+    for (uint8_t t = WAL_PROMISE; t <= WAL_DROP; t++)
+        print_line(p, "  %s %" PRIu64, wal_record_type_name(t), p->records[t]);
     for (uint32_t i = 0; i < s->count; i++)
         if (!s->file[i].live) print_line(p, "%s not in use", s->file[i].name);
 }
 
-int log_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx)
+int wal_print(struct io *io, bool dump, void (*line)(void *ctx, const char *text), void *ctx)
 {
     struct print p = {.dump = dump, .line = line, .ctx = ctx};
     struct scan s;
     struct scan_sink sink = {
         .segment = print_segment, .block = print_block, .record = print_record, .ctx = &p};
-    enum log_open_result e = scan_run(&s, io, &sink);
+    enum wal_open_result e = scan_run(&s, io, &sink);
     int status = 2;
     if (e) {
         print_line(&p, "%s", s.message);

@@ -6,23 +6,23 @@
 
 struct read_op {
     struct list link;
-    struct log *log;
-    struct log_read *user;
-    struct log_segment *segment; /* pinned; NULL: from memory */
+    struct wal *wal;
+    struct wal_read *user;
+    struct wal_segment *segment; /* pinned; NULL: from memory */
     struct io_read op;
     uint8_t *raw, *data;
     uint64_t from; /* offset in the segment of data[0] */
     uint32_t count;
-    struct log_place place[LOG_READ_RECORDS];
-    uint32_t at[LOG_READ_RECORDS]; /* offset in data */
+    struct wal_location location[WAL_READ_RECORDS];
+    uint32_t at[WAL_READ_RECORDS]; /* offset in data */
 };
 
-void log_read(struct log *l, struct log_read *r)
+void wal_read(struct wal *l, struct wal_read *r)
 {
     ASSERT(!l->freed && r->done);
     struct read_op *op = mem_alloc(sizeof *op);
     list_init(&op->link);
-    op->log = l;
+    op->wal = l;
     op->user = r;
     op->segment = NULL;
     op->raw = op->data = NULL;
@@ -39,20 +39,20 @@ static void op_free(struct read_op *op)
 
 /* The records of the op that are sound, and still what the index says, up to the first that is not.
  */
-static uint32_t op_decode(struct read_op *op, struct log_record *out)
+static uint32_t op_decode(struct read_op *op, struct wal_record *out)
 {
-    const struct log_read *r = op->user;
-    const struct log_group *g = index_group(op->log, r->group);
+    const struct wal_read *r = op->user;
+    const struct wal_group *g = index_group(op->wal, r->group);
     for (uint32_t i = 0; i < op->count; i++) {
-        struct bytes in = bytes_of(op->data + op->at[i], op->place[i].size);
-        const struct log_place *p = g ? index_find(g, r->position + i) : NULL;
+        struct bytes in = bytes_of(op->data + op->at[i], op->location[i].size);
+        const struct wal_location *p = g ? index_find(g, r->position + i) : NULL;
         uint32_t check;
-        if (!p || memcmp(p, &op->place[i], sizeof *p)) return i;
-        bool sound = record_get(&in, op->log->log_id, &out[i], &check) && check == p->check;
-        if (sound && out[i].type == LOG_ENTRY && out[i].group == r->group &&
+        if (!p || memcmp(p, &op->location[i], sizeof *p)) return i;
+        bool valid = wal_record_decode(&in, op->wal->wal_id, &out[i], &check) && check == p->check;
+        if (valid && out[i].type == WAL_ENTRY && out[i].group == r->group &&
             out[i].entry.position == r->position + i)
             continue;
-        op->log->stats.read_errors++;
+        op->wal->stats.read_errors++;
         return i;
     }
     return op->count;
@@ -60,8 +60,8 @@ static uint32_t op_decode(struct read_op *op, struct log_record *out)
 
 static void op_finish(struct read_op *op, bool readable)
 {
-    struct log_read *r = op->user;
-    struct log_record *records = op->count ? mem_alloc(op->count * sizeof *records) : NULL;
+    struct wal_read *r = op->user;
+    struct wal_record *records = op->count ? mem_alloc(op->count * sizeof *records) : NULL;
     uint32_t count = readable ? op_decode(op, records) : 0;
     r->done(r->ctx, r, records, count); /* r may be gone after it */
     mem_free(records);
@@ -71,7 +71,7 @@ static void op_finish(struct read_op *op, bool readable)
 static void read_done(void *ctx, int64_t result)
 {
     struct read_op *op = ctx;
-    struct log *l = op->log;
+    struct wal *l = op->wal;
     op->segment->pins--;
     list_remove(&op->link);
     if (l->freed) {
@@ -81,29 +81,29 @@ static void read_done(void *ctx, int64_t result)
         if (!whole) l->stats.read_errors++;
         op_finish(op, whole);
     }
-    log_called_back(l);
+    wal_callback_end(l);
 }
 
 /* Takes records from r->position on into the op while `takes` them; their places are all either in
  * memory or on disk. */
-static void plan(struct read_op *op, const struct log_group *g)
+static void plan_read(struct read_op *op, const struct wal_group *g)
 {
-    const struct log *l = op->log;
-    const struct log_read *r = op->user;
-    const struct log_place *first = index_find(g, r->position), *before = NULL;
+    const struct wal *l = op->wal;
+    const struct wal_read *r = op->user;
+    const struct wal_location *first = index_find(g, r->position), *before = NULL;
     const uint8_t *at;
     uint64_t bytes = 0;
     if (!first || r->position > r->last) return;
-    bool memory = log_in_memory(l, first, &at);
-    for (uint32_t i = 0; i < LOG_READ_RECORDS && i <= r->last - r->position; i++) {
-        const struct log_place *p = index_find(g, r->position + i);
+    bool memory = wal_in_memory(l, first, &at);
+    for (uint32_t i = 0; i < WAL_READ_RECORDS && i <= r->last - r->position; i++) {
+        const struct wal_location *p = index_find(g, r->position + i);
         if (!p || (i && bytes + p->size > r->bytes_max)) break;
-        if (i && log_in_memory(l, p, &at) != memory) break;
+        if (i && wal_in_memory(l, p, &at) != memory) break;
         bool near = memory || !before ||
                     (p->segment_tag == first->segment_tag && p->offset > before->offset &&
-                     p->offset + p->size - first->offset <= LOG_EXTENT_BYTES);
+                     p->offset + p->size - first->offset <= WAL_EXTENT_BYTES);
         if (!near) break;
-        op->place[op->count++] = *p;
+        op->location[op->count++] = *p;
         bytes += p->size;
         before = p;
     }
@@ -112,30 +112,30 @@ static void plan(struct read_op *op, const struct log_group *g)
 static void start_from_memory(struct read_op *op)
 {
     size_t bytes = 0;
-    for (uint32_t i = 0; i < op->count; i++) bytes += op->place[i].size;
+    for (uint32_t i = 0; i < op->count; i++) bytes += op->location[i].size;
     op->raw = op->data = mem_alloc(bytes);
     bytes = 0;
     for (uint32_t i = 0; i < op->count; i++) {
         const uint8_t *at = NULL;
-        bool there = log_in_memory(op->log, &op->place[i], &at);
-        ASSERT(there);
+        bool found = wal_in_memory(op->wal, &op->location[i], &at);
+        ASSERT(found);
         op->at[i] = (uint32_t)bytes;
-        memcpy(op->data + bytes, at, op->place[i].size);
-        bytes += op->place[i].size;
+        memcpy(op->data + bytes, at, op->location[i].size);
+        bytes += op->location[i].size;
     }
     op_finish(op, true);
 }
 
 static void start_from_disk(struct read_op *op)
 {
-    struct log *l = op->log;
-    const struct log_place *first = &op->place[0], *last = &op->place[op->count - 1];
+    struct wal *l = op->wal;
+    const struct wal_location *first = &op->location[0], *last = &op->location[op->count - 1];
     op->from = first->offset & ~(uint64_t)(IO_BLOCK - 1);
-    size_t size = (size_t)(record_align((uint64_t)last->offset + last->size) - op->from);
+    size_t size = (size_t)(wal_align_size((uint64_t)last->offset + last->size) - op->from);
     op->raw = mem_alloc(size + IO_BLOCK);
-    op->data = log_align(op->raw);
-    for (uint32_t i = 0; i < op->count; i++) op->at[i] = (uint32_t)(op->place[i].offset - op->from);
-    op->segment = log_segment_of(l, log_place_sequence(l, first));
+    op->data = wal_align_buffer(op->raw);
+    for (uint32_t i = 0; i < op->count; i++) op->at[i] = (uint32_t)(op->location[i].offset - op->from);
+    op->segment = wal_segment_of(l, wal_location_sequence(l, first));
     op->segment->pins++;
     op->op = (struct io_read){
         .data = op->data, .size = size, .offset = op->from, .done = read_done, .ctx = op};
@@ -144,7 +144,7 @@ static void start_from_disk(struct read_op *op)
     io_file_read(l->io, op->segment->file, &op->op);
 }
 
-void log_start_reads(struct log *l)
+void wal_start_reads(struct wal *l)
 {
     struct list batch, *link;
     list_init(&batch);
@@ -152,12 +152,12 @@ void log_start_reads(struct log *l)
         list_push(&batch, link); /* `done` may ask for more: that is for the next turn */
     while ((link = list_pop(&batch))) {
         struct read_op *op = LIST_OF(link, struct read_op, link);
-        const struct log_group *g = index_group(l, op->user->group);
+        const struct wal_group *g = index_group(l, op->user->group);
         const uint8_t *at;
-        if (g) plan(op, g);
+        if (g) plan_read(op, g);
         if (!op->count)
             op_finish(op, false);
-        else if (log_in_memory(l, &op->place[0], &at))
+        else if (wal_in_memory(l, &op->location[0], &at))
             start_from_memory(op);
         else
             start_from_disk(op);
@@ -165,7 +165,7 @@ void log_start_reads(struct log *l)
     if (!list_empty(&l->reads)) io_wake(l->io);
 }
 
-void log_free_reads(struct log *l)
+void wal_free_reads(struct wal *l)
 {
     struct list *link;
     while ((link = list_pop(&l->reads)) || (link = list_pop(&l->reading)))

@@ -13,69 +13,69 @@
 
 /* ---- files ---- */
 
-static bool is_log_name(const char *name)
+static bool is_segment_name(const char *name)
 {
-    size_t prefix = strlen(LOG_FILE_PREFIX), size = strlen(name);
-    if (size >= LOG_NAME_MAX || size <= prefix) return false;
+    size_t prefix = strlen(WAL_FILE_PREFIX), size = strlen(name);
+    if (size >= WAL_NAME_MAX || size <= prefix) return false;
     return strspn(name + prefix, "0123456789") == size - prefix;
 }
 
 static void add_file(void *ctx, const char *name)
 {
     struct scan *s = ctx;
-    if (!is_log_name(name)) return;
+    if (!is_segment_name(name)) return;
     if (s->count == s->capacity) {
         s->capacity = s->capacity ? 2 * s->capacity : 16;
         s->file = mem_realloc(s->file, s->capacity * sizeof *s->file);
     }
     struct scan_file *f = &s->file[s->count++];
-    *f = (struct scan_file){.head = RECORD_BAD};
+    *f = (struct scan_file){.header_state = WAL_DECODE_INVALID};
     snprintf(f->name, sizeof f->name, "%s", name);
 }
 
-static enum log_open_result read_head(struct scan *s, struct scan_file *f)
+static enum wal_open_result read_header(struct scan *s, struct scan_file *f)
 {
     uint8_t head[IO_BLOCK];
     int error = io_file_open(s->io, f->name, 0, &f->file);
-    if (error) return FAIL(s, LOG_E_IO, "%s: cannot open: %s", f->name, strerror(-error));
+    if (error) return FAIL(s, WAL_E_IO, "%s: cannot open: %s", f->name, strerror(-error));
     f->bytes = io_file_size(s->io, f->file);
-    int64_t got = io_file_read_now(s->io, f->file, head, sizeof head, 0);
-    if (got < 0) return FAIL(s, LOG_E_IO, "%s: cannot read: %s", f->name, strerror((int)-got));
-    f->head = record_segment_get(bytes_of(head, (size_t)got), &f->h);
-    f->was_log = got >= 8 && !memcmp(head, RECORD_SEGMENT_MAGIC, 8);
-    if (f->head == RECORD_VERSION_OTHER)
-        return FAIL(s, LOG_E_FORMAT, "%s: log format version %u, this program reads %u", f->name,
-                    f->h.version, RECORD_VERSION);
-    if (f->head == RECORD_OK && s->log_id && f->h.log_id != s->log_id)
-        return FAIL(s, LOG_E_FORMAT, "%s: belongs to another log than the files before it",
+    int64_t got = io_file_read_blocking(s->io, f->file, head, sizeof head, 0);
+    if (got < 0) return FAIL(s, WAL_E_IO, "%s: cannot read: %s", f->name, strerror((int)-got));
+    f->header_state = wal_segment_header_decode(bytes_of(head, (size_t)got), &f->h);
+    f->has_magic = got >= 8 && !memcmp(head, WAL_SEGMENT_MAGIC, 8);
+    if (f->header_state == WAL_DECODE_OTHER_VERSION)
+        return FAIL(s, WAL_E_FORMAT, "%s: log format version %u, this program reads %u", f->name,
+                    f->h.version, WAL_FORMAT_VERSION);
+    if (f->header_state == WAL_DECODE_OK && s->wal_id && f->h.wal_id != s->wal_id)
+        return FAIL(s, WAL_E_FORMAT, "%s: belongs to another log than the files before it",
                     f->name);
-    if (f->head == RECORD_OK) s->log_id = f->h.log_id;
-    return LOG_OPENED;
+    if (f->header_state == WAL_DECODE_OK) s->wal_id = f->h.wal_id;
+    return WAL_OPENED;
 }
 
-static enum log_open_result load(struct scan *s, uint32_t i)
+static enum wal_open_result load_file(struct scan *s, uint32_t i)
 {
     struct scan_file *f = &s->file[i];
-    if (s->image_of == i) return LOG_OPENED;
+    if (s->image_of == i) return WAL_OPENED;
     s->image_of = UINT32_MAX;
     if (s->image_capacity < f->bytes) {
         mem_free(s->image);
         s->image = mem_alloc(f->bytes);
         s->image_capacity = f->bytes;
     }
-    int64_t got = io_file_read_now(s->io, f->file, s->image, f->bytes, 0);
-    if (got < 0) return FAIL(s, LOG_E_IO, "%s: cannot read: %s", f->name, strerror((int)-got));
-    if ((uint64_t)got != f->bytes) return FAIL(s, LOG_E_IO, "%s: short read", f->name);
+    int64_t got = io_file_read_blocking(s->io, f->file, s->image, f->bytes, 0);
+    if (got < 0) return FAIL(s, WAL_E_IO, "%s: cannot read: %s", f->name, strerror((int)-got));
+    if ((uint64_t)got != f->bytes) return FAIL(s, WAL_E_IO, "%s: short read", f->name);
     s->image_of = i;
-    return LOG_OPENED;
+    return WAL_OPENED;
 }
 
-static bool block_at(const struct scan *s, uint32_t i, uint64_t offset, struct record_block *h)
+static bool block_at(const struct scan *s, uint32_t i, uint64_t offset, struct wal_block_header *h)
 {
     const struct scan_file *f = &s->file[i];
     ASSERT(s->image_of == i);
     if (offset >= f->bytes) return false;
-    return record_block_get(bytes_of(s->image + offset, f->bytes - offset), s->log_id, offset, h);
+    return wal_block_decode(bytes_of(s->image + offset, f->bytes - offset), s->wal_id, offset, h);
 }
 
 /* The file whose header has this sequence, of the latest epoch if two claim it; count if none does.
@@ -85,7 +85,7 @@ static uint32_t find_sequence(const struct scan *s, uint64_t sequence)
     uint32_t best = s->count;
     for (uint32_t i = 0; i < s->count; i++) {
         const struct scan_file *f = &s->file[i];
-        if (f->head != RECORD_OK || f->h.sequence != sequence) continue;
+        if (f->header_state != WAL_DECODE_OK || f->h.sequence != sequence) continue;
         if (best == s->count || f->h.epoch > s->file[best].h.epoch) best = i;
     }
     return best;
@@ -94,22 +94,22 @@ static uint32_t find_sequence(const struct scan *s, uint64_t sequence)
 /* Files get their names whole, and no write ever changes their length: one that is shorter was cut
  * by something else, and what it lacks may have been on disk. Without a header that says the size,
  * the largest file does. */
-static enum log_open_result look_whole(struct scan *s)
+static enum wal_open_result check_file_sizes(struct scan *s)
 {
     uint64_t largest = 0;
     for (uint32_t i = 0; i < s->count; i++)
         if (s->file[i].bytes > largest) largest = s->file[i].bytes;
     for (uint32_t i = 0; i < s->count; i++) {
         const struct scan_file *f = &s->file[i];
-        bool says = f->head == RECORD_OK && f->h.pages;
-        uint64_t whole = says ? (uint64_t)f->h.pages * IO_BLOCK : largest;
-        if (f->bytes >= whole) continue;
-        return FAIL(s, LOG_E_CORRUPT,
+        bool has_size = f->header_state == WAL_DECODE_OK && f->h.pages;
+        uint64_t expected = has_size ? (uint64_t)f->h.pages * IO_BLOCK : largest;
+        if (f->bytes >= expected) continue;
+        return FAIL(s, WAL_E_CORRUPT,
                     "%s: was cut short: %llu of its %llu bytes are there, and what is missing may "
                     "have been acknowledged; " ADVICE,
-                    f->name, (unsigned long long)f->bytes, (unsigned long long)whole);
+                    f->name, (unsigned long long)f->bytes, (unsigned long long)expected);
     }
-    return LOG_OPENED;
+    return WAL_OPENED;
 }
 
 /* ---- where the chain begins ---- */
@@ -117,133 +117,133 @@ static enum log_open_result look_whole(struct scan *s)
 /* A segment is overwritten only after a durable block said that it is old. That block is in the
  * segment before the overwriting one, if the overwriting one's own header is not sound; so all
  * headers and the blocks of the newest segment know the truth. */
-static enum log_open_result find_oldest(struct scan *s)
+static enum wal_open_result find_oldest(struct scan *s)
 {
     uint32_t newest = s->count;
     for (uint32_t i = 0; i < s->count; i++) {
         const struct scan_file *f = &s->file[i];
-        if (f->head != RECORD_OK) continue;
+        if (f->header_state != WAL_DECODE_OK) continue;
         if (f->h.oldest > s->oldest) s->oldest = f->h.oldest;
         if (f->h.epoch > s->epoch_max) s->epoch_max = f->h.epoch;
         if (newest == s->count || f->h.sequence > s->file[newest].h.sequence) newest = i;
     }
     if (newest == s->count) {
-        bool once = false;
-        for (uint32_t i = 0; i < s->count; i++) once |= s->file[i].was_log;
-        return FAIL(s, once ? LOG_E_CORRUPT : LOG_E_FORMAT, "%s: %s; " ADVICE, s->file[0].name,
-                    once ? "no log segment has a sound header" : "not a segment of a log");
+        bool any_magic = false;
+        for (uint32_t i = 0; i < s->count; i++) any_magic |= s->file[i].has_magic;
+        return FAIL(s, any_magic ? WAL_E_CORRUPT : WAL_E_FORMAT, "%s: %s; " ADVICE, s->file[0].name,
+                    any_magic ? "no log segment has a sound header" : "not a segment of a log");
     }
-    enum log_open_result e = load(s, newest);
+    enum wal_open_result e = load_file(s, newest);
     if (e) return e;
     const struct scan_file *f = &s->file[newest];
-    struct record_block h;
+    struct wal_block_header h;
     for (uint64_t at = IO_BLOCK; at < f->bytes; at += IO_BLOCK)
         if (block_at(s, newest, at, &h) && h.sequence == f->h.sequence && h.oldest > s->oldest)
             s->oldest = h.oldest;
-    return LOG_OPENED;
+    return WAL_OPENED;
 }
 
 /* ---- the chain ---- */
 
 /* The block's records, each with its place. False: checksummed yet malformed, which no torn write
  * can make. */
-static bool deliver(struct scan *s, const struct scan_file *f, const struct record_block *h,
+static bool deliver_records(struct scan *s, const struct scan_file *f, const struct wal_block_header *h,
                     const struct scan_sink *sink)
 {
     struct bytes in = bytes_of(s->image + s->offset + sizeof *h, h->payload);
-    struct log_record r;
+    struct wal_record r;
     if (sink->block) sink->block(sink->ctx, f, h);
     for (uint32_t i = 0; i < h->count; i++) {
-        struct log_place place = {.segment_tag = (uint32_t)h->sequence,
+        struct wal_location location = {.segment_tag = (uint32_t)h->sequence,
                                   .offset = (uint32_t)(in.data - s->image)};
         size_t before = in.size;
-        if (!record_get(&in, s->log_id, &r, &place.check)) return false;
-        place.size = (uint32_t)(before - in.size);
-        if (sink->record) sink->record(sink->ctx, &place, h->lsn + i, &r);
+        if (!wal_record_decode(&in, s->wal_id, &r, &location.check)) return false;
+        location.size = (uint32_t)(before - in.size);
+        if (sink->record) sink->record(sink->ctx, &location, h->lsn + i, &r);
     }
     return in.size == 0;
 }
 
-static bool continues(const struct scan *s, const struct record_block *h)
+static bool continues_chain(const struct scan *s, const struct wal_block_header *h)
 {
     return h->sequence == s->sequence && h->lsn == s->end.lsn + 1 && h->epoch >= s->end.epoch;
 }
 
 /* Whether segment `i` goes on where the chain ended: header and first block, which left in one
  * write, must both be there. */
-static enum log_open_result enter_next(struct scan *s, uint32_t i, bool *entered)
+static enum wal_open_result enter_next(struct scan *s, uint32_t i, bool *entered)
 {
-    struct record_block h;
+    struct wal_block_header h;
     *entered = false;
-    if (i == s->count) return LOG_OPENED;
-    const struct record_segment *head = &s->file[i].h;
-    if (head->lsn != s->end.lsn + 1 || head->epoch < s->end.epoch) return LOG_OPENED;
-    enum log_open_result e = load(s, i);
+    if (i == s->count) return WAL_OPENED;
+    const struct wal_segment_header *head = &s->file[i].h;
+    if (head->lsn != s->end.lsn + 1 || head->epoch < s->end.epoch) return WAL_OPENED;
+    enum wal_open_result e = load_file(s, i);
     if (e) return e;
     *entered = block_at(s, i, IO_BLOCK, &h) && h.sequence == head->sequence && h.lsn == head->lsn &&
                h.epoch == head->epoch;
-    return LOG_OPENED;
+    return WAL_OPENED;
 }
 
-static enum log_open_result walk_segment(struct scan *s, uint32_t i, const struct scan_sink *sink)
+static enum wal_open_result walk_segment(struct scan *s, uint32_t i, const struct scan_sink *sink)
 {
     struct scan_file *f = &s->file[i];
-    enum log_open_result e = load(s, i);
+    enum wal_open_result e = load_file(s, i);
     if (e) return e;
     f->live = true;
     s->sequence = f->h.sequence;
     s->offset = IO_BLOCK;
     if (sink->segment) sink->segment(sink->ctx, f);
-    for (struct record_block h; block_at(s, i, s->offset, &h) && continues(s, &h);) {
-        if (!deliver(s, f, &h, sink))
-            return FAIL(s, LOG_E_CORRUPT,
+    for (struct wal_block_header h; block_at(s, i, s->offset, &h) && continues_chain(s, &h);) {
+        if (!deliver_records(s, f, &h, sink))
+            return FAIL(s, WAL_E_CORRUPT,
                         "%s: a malformed record in the block at offset %llu (lsn %llu); " ADVICE,
                         f->name, (unsigned long long)s->offset, (unsigned long long)h.lsn);
-        s->end = (struct record_end){h.lsn + h.count - 1, h.epoch};
-        s->offset += record_block_size(&h);
+        s->end = (struct wal_chain_end){h.lsn + h.count - 1, h.epoch};
+        s->offset += wal_block_disk_size(&h);
     }
-    return LOG_OPENED;
+    return WAL_OPENED;
 }
 
 /* ---- what is behind its end ---- */
 
-static void note_behind(struct scan *s, uint64_t epoch, uint64_t lsn, uint64_t synced)
+static void note_beyond_end(struct scan *s, uint64_t epoch, uint64_t lsn, uint64_t synced)
 {
     if (epoch > s->epoch_max) s->epoch_max = epoch;
-    if (!record_follows(s->end, epoch, lsn)) return;
+    if (!wal_follows_chain(s->end, epoch, lsn)) return;
     s->torn = true;
     if (synced > s->proven) s->proven = synced;
 }
 
-static enum log_open_result look_behind(struct scan *s)
+static enum wal_open_result scan_beyond_end(struct scan *s)
 {
     uint32_t last = find_sequence(s, s->sequence);
     for (uint32_t k = 0; k < s->count; k++) {
         uint32_t i = (last + k) % s->count; /* the one in memory first */
         const struct scan_file *f = &s->file[i];
         if (f->live && i != last) continue;
-        if (!f->live && f->head == RECORD_OK) note_behind(s, f->h.epoch, f->h.lsn, f->h.synced);
-        enum log_open_result e = load(s, i);
+        if (!f->live && f->header_state == WAL_DECODE_OK) note_beyond_end(s, f->h.epoch, f->h.lsn, f->h.synced);
+        enum wal_open_result e = load_file(s, i);
         if (e) return e;
-        struct record_block h;
+        struct wal_block_header h;
         for (uint64_t at = i == last ? s->offset : IO_BLOCK; at < f->bytes; at += IO_BLOCK)
-            if (block_at(s, i, at, &h)) note_behind(s, h.epoch, h.lsn, h.synced);
+            if (block_at(s, i, at, &h)) note_beyond_end(s, h.epoch, h.lsn, h.synced);
         if (i != last || s->offset + sizeof h > f->bytes) continue;
         /* A torn first page of a block is not sound, but shows what it was meant to be. */
         memcpy(&h, s->image + s->offset, sizeof h);
-        if (h.magic == RECORD_BLOCK_MAGIC && h.log_id == s->log_id && continues(s, &h))
+        if (h.magic == WAL_BLOCK_MAGIC && h.wal_id == s->wal_id && continues_chain(s, &h))
             s->torn = true;
     }
-    return LOG_OPENED;
+    return WAL_OPENED;
 }
 
-static enum log_open_result verdict(struct scan *s)
+static enum wal_open_result classify_tail(struct scan *s)
 {
-    enum log_open_result e = look_behind(s);
-    if (e || record_classify(s->end, s->proven) == RECORD_TORN || MUTANT(MUTANT_CUT_CORRUPT))
+    enum wal_open_result e = scan_beyond_end(s);
+    if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN || MUTANT(MUTANT_WAL_TRUNCATE_CORRUPT))
         return e;
     uint32_t i = find_sequence(s, s->sequence);
-    return FAIL(s, LOG_E_CORRUPT,
+    return FAIL(s, WAL_E_CORRUPT,
                 "%s: damaged at offset %llu, or the segment behind it is missing: records from lsn "
                 "%llu on cannot be read, "
                 "but those up to lsn %llu had been on disk; " ADVICE,
@@ -251,24 +251,24 @@ static enum log_open_result verdict(struct scan *s)
                 (unsigned long long)s->proven);
 }
 
-enum log_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink)
+enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink)
 {
     *s = (struct scan){.io = io, .image_of = UINT32_MAX};
-    int error = io_file_list(io, LOG_FILE_PREFIX, add_file, s);
-    if (error) return FAIL(s, LOG_E_IO, "cannot list the data directory: %s", strerror(-error));
-    if (s->count == 0) return LOG_OPENED;
-    enum log_open_result e = LOG_OPENED;
-    for (uint32_t i = 0; i < s->count && !e; i++) e = read_head(s, &s->file[i]);
-    if (!e) e = look_whole(s);
+    int error = io_file_list(io, WAL_FILE_PREFIX, add_file, s);
+    if (error) return FAIL(s, WAL_E_IO, "cannot list the data directory: %s", strerror(-error));
+    if (s->count == 0) return WAL_OPENED;
+    enum wal_open_result e = WAL_OPENED;
+    for (uint32_t i = 0; i < s->count && !e; i++) e = read_header(s, &s->file[i]);
+    if (!e) e = check_file_sizes(s);
     if (!e) e = find_oldest(s);
     if (e) return e;
 
     uint32_t i = find_sequence(s, s->oldest);
     if (i == s->count)
-        return FAIL(s, LOG_E_CORRUPT,
+        return FAIL(s, WAL_E_CORRUPT,
                     "log segment %llu is missing, or its header is damaged; " ADVICE,
                     (unsigned long long)s->oldest);
-    s->end = (struct record_end){s->file[i].h.lsn - 1, s->file[i].h.epoch};
+    s->end = (struct wal_chain_end){s->file[i].h.lsn - 1, s->file[i].h.epoch};
     for (bool more = true; more;) {
         e = walk_segment(s, i, sink);
         if (e) return e;
@@ -276,7 +276,7 @@ enum log_open_result scan_run(struct scan *s, struct io *io, const struct scan_s
         e = enter_next(s, i, &more);
         if (e) return e;
     }
-    return verdict(s);
+    return classify_tail(s);
 }
 
 void scan_deinit(struct scan *s)

@@ -7,20 +7,20 @@
 #include "base/mutant.h"
 #include "store/wal_record.h"
 
-#define LOG_FILE_PREFIX "log-"
-#define LOG_NAME_MAX    32
+#define WAL_FILE_PREFIX "log-"
+#define WAL_NAME_MAX    32
 
 struct scan_file {
-    char name[LOG_NAME_MAX];
+    char name[WAL_NAME_MAX];
     struct io_file *file;
     uint64_t bytes;
-    enum record_result head;
-    struct record_segment h; /* valid iff head is RECORD_OK */
-    bool was_log;            /* begins with the magic, sound or not */
+    enum wal_decode_result header_state;
+    struct wal_segment_header h; /* valid iff head is RECORD_OK */
+    bool has_magic;            /* begins with the magic, sound or not */
     bool live;               /* in the chain */
 };
 
-struct log_place {
+struct wal_location {
     uint32_t segment_tag; /* low 32 bits of the segment's sequence (log_place_sequence) */
     uint32_t offset;      /* of the record in it */
     uint32_t size;        /* of the record; 0: no place */
@@ -29,9 +29,9 @@ struct log_place {
 
 struct scan_sink {
     void (*segment)(void *ctx, const struct scan_file *f); /* the records that follow are in it */
-    void (*block)(void *ctx, const struct scan_file *f, const struct record_block *h);
-    void (*record)(void *ctx, const struct log_place *place, uint64_t lsn,
-                   const struct log_record *r);
+    void (*block)(void *ctx, const struct scan_file *f, const struct wal_block_header *h);
+    void (*record)(void *ctx, const struct wal_location *location, uint64_t lsn,
+                   const struct wal_record *r);
     void *ctx; /* any function may be NULL */
 };
 
@@ -39,11 +39,11 @@ struct scan {
     struct io *io;
     struct scan_file *file;
     uint32_t count, capacity;
-    uint64_t log_id;
+    uint64_t wal_id;
     uint64_t oldest;   /* the chain begins with this segment */
     uint64_t sequence; /* where the chain ends: segment, and offset behind its last block */
     uint64_t offset;
-    struct record_end end;
+    struct wal_chain_end end;
     uint64_t epoch_max; /* of anything sound, leftovers included */
     uint64_t proven;    /* highest lsn that something behind the end says was durable */
     bool torn;          /* there is something behind the end, not proven */
@@ -55,7 +55,7 @@ struct scan {
 
 /* LOG_OPENED with s->count == 0: there is no log. Otherwise records of a sound beginning may have
  * been handed out before damage is met; s->message then says what and where. */
-enum log_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink);
+enum wal_open_result scan_run(struct scan *s, struct io *io, const struct scan_sink *sink);
 /* Closes the files that nobody took (who takes one leaves NULL). */
 void scan_deinit(struct scan *s);
 

@@ -18,58 +18,58 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum cut_phase { CUT_FREEZING, CUT_SNAPPING, CUT_RESUMING, CUT_OVER };
+enum db_snapshot_phase { DB_SNAPSHOT_FREEZING, DB_SNAPSHOT_SNAPPING, DB_SNAPSHOT_RESUMING, DB_SNAPSHOT_FINISHED };
 
-struct cut_part {              /* one group's */
-    bool open;                 /* something is asked of it, and not answered */
+struct db_snapshot_part {              /* one group's */
+    bool outstanding;                 /* something is asked of it, and not answered */
     uint16_t slot_lo, slot_hi; /* set by whoever drives it, before the YES to FREEZE */
 };
 
-struct cut {
-    struct cut_part *part; /* the caller's, `count` of them */
-    uint32_t count, open;
+struct db_snapshot_attempt {
+    struct db_snapshot_part *part; /* the caller's, `count` of them */
+    uint32_t count, outstanding;
     uint8_t phase;
     bool failed;
 };
 
-enum cut_event_type {
-    CUT_EV_BEGIN,
-    CUT_EV_YES, /* part i: it is frozen; its SNAP is chosen; it held all the time */
-    CUT_EV_NO,  /* not so, or nobody knows */
-    CUT_EV_LATE /* it takes too long */
+enum db_snapshot_event_type {
+    DB_SNAPSHOT_EV_BEGIN,
+    DB_SNAPSHOT_EV_YES, /* part i: it is frozen; its SNAP is chosen; it held all the time */
+    DB_SNAPSHOT_EV_NO,  /* not so, or nobody knows */
+    DB_SNAPSHOT_EV_TIMEOUT /* it takes too long */
 };
 
-enum cut_effect_type {
-    CUT_FX_FREEZE,
-    CUT_FX_SNAP,
-    CUT_FX_RESUME,
-    CUT_FX_LET_GO, /* its answer is for nobody. kept: a SNAP may be in its log */
-    CUT_FX_MADE,   /* the last effect, or: */
-    CUT_FX_VOID
+enum db_snapshot_effect_type {
+    DB_SNAPSHOT_FX_FREEZE,
+    DB_SNAPSHOT_FX_SNAP,
+    DB_SNAPSHOT_FX_RESUME,
+    DB_SNAPSHOT_FX_RELEASE, /* its answer is for nobody. kept: a SNAP may be in its log */
+    DB_SNAPSHOT_FX_CREATED,   /* the last effect, or: */
+    DB_SNAPSHOT_FX_ABORTED
 };
-struct cut_effect {
+struct db_snapshot_effect {
     uint8_t type;
-    bool kept;
+    bool may_be_pinned;
     uint32_t part;
 };
-typedef void cut_sink(void *ctx, const struct cut_effect *fx);
+typedef void db_snapshot_sink(void *ctx, const struct db_snapshot_effect *fx);
 
 /* Parts stand in the order of their slots. */
-void cut_init(struct cut *c, struct cut_part *part, uint32_t count);
+void db_snapshot_attempt_init(struct db_snapshot_attempt *c, struct db_snapshot_part *part, uint32_t count);
 /* Events after the last effect mean nothing. */
-void cut_step(struct cut *c, uint8_t event, uint32_t part, cut_sink *sink, void *ctx);
+void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint32_t part, db_snapshot_sink *sink, void *ctx);
 
 /* Who is prepared or decided in a group's part of the cut. */
-struct cut_row {
-    uint64_t who, seq; /* the transaction */
+struct db_snapshot_txn_row {
+    uint64_t coordinator, seq; /* the transaction */
     uint32_t group;
     bool decided;
     uint32_t writers;      /* groups that it writes to, */
     const uint8_t *groups; /* each u32 little-endian */
-    bool in;               /* set by cut_resolve */
+    bool included;               /* set by cut_resolve */
 };
 /* Says of each row whether its transaction is in the cut. Rows of one transaction stand together.
  */
-void cut_resolve(struct cut_row *row, uint32_t count);
+void db_snapshot_resolve_txns(struct db_snapshot_txn_row *row, uint32_t count);
 
 #endif

@@ -2,65 +2,65 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-static void let_go(struct cut_hold *h, uint64_t now)
+static void unfreeze(struct freeze *f, uint64_t now)
 {
-    uint64_t rest;
-    h->last_ns = now - h->since;
-    rest = HOLD_REST_TIMES * h->last_ns;
-    h->rests_until = now + (rest > HOLD_REST_MIN ? rest : HOLD_REST_MIN);
-    h->over = h->cut;
-    h->cut = h->position = 0;
-    h->snapped = false;
-    h->rows = (struct bytes){0};
+    uint64_t cooldown;
+    f->last_ns = now - f->since;
+    cooldown = FREEZE_COOLDOWN_FACTOR * f->last_ns;
+    f->cooldown_until = now + (cooldown > FREEZE_COOLDOWN_MIN_NS ? cooldown : FREEZE_COOLDOWN_MIN_NS);
+    f->ended_id = f->snapshot_id;
+    f->snapshot_id = f->position = 0;
+    f->snapped = false;
+    f->rows = (struct bytes){0};
 }
 
-bool hold_holds(struct cut_hold *h, uint64_t now)
+bool freeze_is_active(struct freeze *f, uint64_t now)
 {
-    if (h->cut && now >= h->until) let_go(h, h->until);
-    return h->cut != 0;
+    if (f->snapshot_id && now >= f->until) unfreeze(f, f->until);
+    return f->snapshot_id != 0;
 }
 
-bool hold_keeps(struct cut_hold *h, uint64_t now, bool read)
+bool freeze_delays_reply(struct freeze *f, uint64_t now, bool read)
 {
-    if (!hold_holds(h, now)) return false;
-    bool early = MUTANT(MUTANT_CUT_ONE_PHASE) && h->snapped;
-    return !early && !(MUTANT(MUTANT_CUT_READS) && read);
+    if (!freeze_is_active(f, now)) return false;
+    bool early = MUTANT(MUTANT_FREEZE_ENDS_AT_SNAP) && f->snapped;
+    return !early && !(MUTANT(MUTANT_FREEZE_SKIPS_READS) && read);
 }
 
-enum hold_answer hold_begin(struct cut_hold *h, uint64_t cut)
+enum freeze_result freeze_begin(struct freeze *f, uint64_t snapshot_id)
 {
-    ASSERT(cut != 0);
-    if (hold_holds(h, h->now)) return h->cut == cut ? HOLD_IS_HELD : HOLD_BUSY;
-    if (h->over == cut) return HOLD_OVER;
-    if (h->now < h->rests_until) return HOLD_RESTS;
-    if (h->changes) return HOLD_CHANGES;
-    h->cut = cut;
-    h->since = h->now;
-    h->until = h->now + HOLD_MAX;
-    return HOLD_IS_HELD;
+    ASSERT(snapshot_id != 0);
+    if (freeze_is_active(f, f->now)) return f->snapshot_id == snapshot_id ? FREEZE_ACTIVE : FREEZE_BUSY;
+    if (f->ended_id == snapshot_id) return FREEZE_ALREADY_ENDED;
+    if (f->now < f->cooldown_until) return FREEZE_COOLING_DOWN;
+    if (f->slots_changing) return FREEZE_SLOTS_CHANGING;
+    f->snapshot_id = snapshot_id;
+    f->since = f->now;
+    f->until = f->now + FREEZE_MAX_NS;
+    return FREEZE_ACTIVE;
 }
 
-void hold_snapped(struct cut_hold *h, uint64_t cut, uint64_t position, struct bytes rows)
+void freeze_on_snap_applied(struct freeze *f, uint64_t snapshot_id, uint64_t position, struct bytes rows)
 {
-    if (h->cut != cut || h->snapped) return;
-    h->snapped = true;
-    h->position = position;
-    h->rows = rows;
+    if (f->snapshot_id != snapshot_id || f->snapped) return;
+    f->snapped = true;
+    f->position = position;
+    f->rows = rows;
 }
 
-bool hold_lasted(struct cut_hold *h, uint64_t cut)
+bool freeze_was_continuous(struct freeze *f, uint64_t snapshot_id)
 {
-    bool holds = hold_holds(h, h->now) && h->cut == cut && h->snapped;
-    return holds || MUTANT(MUTANT_CUT_UNHELD);
+    bool frozen = freeze_is_active(f, f->now) && f->snapshot_id == snapshot_id && f->snapped;
+    return frozen || MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED);
 }
 
-void hold_end(struct cut_hold *h, uint64_t cut, uint64_t now)
+void freeze_end(struct freeze *f, uint64_t snapshot_id, uint64_t now)
 {
-    if (hold_holds(h, now) && h->cut == cut) let_go(h, now);
-    h->over = cut;
+    if (freeze_is_active(f, now) && f->snapshot_id == snapshot_id) unfreeze(f, now);
+    f->ended_id = snapshot_id;
 }
 
-void hold_lost(struct cut_hold *h, uint64_t now)
+void freeze_on_leadership_lost(struct freeze *f, uint64_t now)
 {
-    if (hold_holds(h, now)) let_go(h, now);
+    if (freeze_is_active(f, now)) unfreeze(f, now);
 }

@@ -10,45 +10,45 @@
 
 #include "base/bytes.h"
 
-#define HOLD_MAX        (250 * 1000000ull)
-#define HOLD_REST_MIN   (100 * 1000000ull)
-#define HOLD_REST_TIMES 4 /* it rests for so many times as long as it was held, at least */
+#define FREEZE_MAX_NS        (250 * 1000000ull)
+#define FREEZE_COOLDOWN_MIN_NS   (100 * 1000000ull)
+#define FREEZE_COOLDOWN_FACTOR 4 /* it rests for so many times as long as it was held, at least */
 
-struct cut_hold {
-    uint64_t cut; /* 0: nothing is held */
+struct freeze {
+    uint64_t snapshot_id; /* 0: nothing is held */
     uint64_t since, until;
     uint64_t position; /* of its SNAP, once that is applied; 0: not yet */
     struct bytes rows; /* the caller's: who is prepared or decided there (redis/internal/db_snapshot.h) */
     bool snapped;      /* `position` and `rows` are known */
-    uint64_t over;     /* the last cut that was let go of, or was called off before it came */
-    uint64_t rests_until, last_ns;
+    uint64_t ended_id;     /* the last cut that was let go of, or was called off before it came */
+    uint64_t cooldown_until, last_ns;
     /* The caller's, before each command of a cut is evaluated. */
     uint64_t now;
-    bool changes; /* the group's slots are about to change */
+    bool slots_changing; /* the group's slots are about to change */
 };
 
-enum hold_answer {
-    HOLD_IS_HELD, /* from now on, or since it was asked before */
-    HOLD_BUSY,    /* for another cut */
-    HOLD_RESTS,
-    HOLD_CHANGES,
-    HOLD_OVER /* this cut was let go of already: the request is late */
+enum freeze_result {
+    FREEZE_ACTIVE, /* from now on, or since it was asked before */
+    FREEZE_BUSY,    /* for another cut */
+    FREEZE_COOLING_DOWN,
+    FREEZE_SLOTS_CHANGING,
+    FREEZE_ALREADY_ENDED /* this cut was let go of already: the request is late */
 };
 
 /* At `now` in the hold. cut: not 0. */
-enum hold_answer hold_begin(struct cut_hold *h, uint64_t cut);
+enum freeze_result freeze_begin(struct freeze *f, uint64_t snapshot_id);
 /* Is something held? One whose time is over ends here. */
-bool hold_holds(struct cut_hold *h, uint64_t now);
+bool freeze_is_active(struct freeze *f, uint64_t now);
 /* Must this reply stay? read: it is one of a command that changed nothing. */
-bool hold_keeps(struct cut_hold *h, uint64_t now, bool read);
+bool freeze_delays_reply(struct freeze *f, uint64_t now, bool read);
 /* The SNAP of this cut is applied. */
-void hold_snapped(struct cut_hold *h, uint64_t cut, uint64_t position, struct bytes rows);
+void freeze_on_snap_applied(struct freeze *f, uint64_t snapshot_id, uint64_t position, struct bytes rows);
 /* Was it held for this cut all the time since hold_begin, until `now` in the hold, with its SNAP
  * applied in between? */
-bool hold_lasted(struct cut_hold *h, uint64_t cut);
+bool freeze_was_continuous(struct freeze *f, uint64_t snapshot_id);
 /* Lets go, if it is held for this cut; it will not be held for it again. */
-void hold_end(struct cut_hold *h, uint64_t cut, uint64_t now);
+void freeze_end(struct freeze *f, uint64_t snapshot_id, uint64_t now);
 /* The leadership is over. */
-void hold_lost(struct cut_hold *h, uint64_t now);
+void freeze_on_leadership_lost(struct freeze *f, uint64_t now);
 
 #endif

@@ -35,22 +35,22 @@
 enum txn_phase {
     TXN_LOCKING,
     TXN_EVALUATING,
-    TXN_FIRMING, /* where some are only read: first those that write keep readers out (G8) */
-    TXN_HOLDING,
+    TXN_VALIDATING_WRITERS, /* where some are only read: first those that write keep readers out (G8) */
+    TXN_VALIDATING_READERS,
     TXN_VOTING,
     TXN_RESOLVING,
-    TXN_WITNESSING, /* is somebody prepared, after the anchor knew nothing? */
+    TXN_CONFIRMING_ABORT, /* is somebody prepared, after the anchor knew nothing? */
     TXN_APPLYING,
     TXN_DECIDING,
     TXN_FINISHING,
-    TXN_OVER
+    TXN_DONE
 };
 
 struct txn_part {  /* one group's */
     bool writes;   /* set by whoever evaluates */
-    bool open;     /* something is asked of it, and not answered */
+    bool outstanding;     /* something is asked of it, and not answered */
     bool prepared; /* it has said so */
-    bool lost;     /* the answer to its PREPARE */
+    bool reply_lost;     /* the answer to its PREPARE */
 };
 
 enum txn_outcome { TXN_COMMITTED, TXN_ABORTED, TXN_UNKNOWN };
@@ -59,24 +59,24 @@ struct txn {
     struct txn_part *part; /* the caller's, `count` of them */
     uint32_t count;
     uint8_t phase;
-    bool answered;
+    bool replied;
     bool in_doubt; /* one whose answer was lost is not prepared: it never was, or has finished */
     bool commits;  /* FINISHING */
     /* Of those that write the one whose locks were given last, for its keys are likeliest to be
      * wanted by others: they are free once it decides, the others' a consensus round later. */
-    uint32_t anchor;
-    uint32_t open; /* parts that are */
+    uint32_t primary;
+    uint32_t outstanding; /* parts that are */
 };
 
 enum txn_event_type {
     TXN_EV_BEGIN,
-    TXN_EV_MORE,      /* EVALUATE: part i must be locked, or read, further; others may follow */
+    TXN_EV_LOCK_MORE,      /* EVALUATE: part i must be locked, or read, further; others may follow */
     TXN_EV_EVALUATED, /* EVALUATE: part[].writes is set */
-    TXN_EV_REFUSED,   /* EVALUATE: it cannot be done; no answer is given by this machine */
+    TXN_EV_REJECTED,   /* EVALUATE: it cannot be done; no answer is given by this machine */
     TXN_EV_YES,       /* what was asked of part i is done. PREPARED: it is. RESOLVE: commit */
     TXN_EV_NO,      /* certainly not done, nor will it be. DECIDE: there is no such one (any more).
                        RESOLVE: it was ended now */
-    TXN_EV_NONE,    /* RESOLVE: nothing is known of it */
+    TXN_EV_NO_RECORD,    /* RESOLVE: nothing is known of it */
     TXN_EV_FAILED,  /* certainly not done, but might be if it is asked again */
     TXN_EV_LOST,    /* nobody knows whether it was done */
     TXN_EV_GIVE_UP, /* it takes too long. Not while an APPLY may be on its way */
@@ -89,17 +89,17 @@ struct txn_event {
 enum txn_effect_type {
     TXN_FX_LOCK,
     TXN_FX_EVALUATE,
-    TXN_FX_HOLDS,
+    TXN_FX_VALIDATE,
     TXN_FX_PREPARE,
-    TXN_FX_PREPARED,
+    TXN_FX_QUERY_PREPARED,
     TXN_FX_RESOLVE,
     TXN_FX_APPLY,
     TXN_FX_DECIDE,
     TXN_FX_FINISH, /* commit */
     TXN_FX_FORGET, /* at the part, its anchor, some time: no event comes of it */
-    TXN_FX_AGAIN,  /* what was last asked of this part, once more, after a while */
-    TXN_FX_ANSWER, /* outcome */
-    TXN_FX_OVER,   /* nothing is open any more: the machine may go. The last effect */
+    TXN_FX_RETRY,  /* what was last asked of this part, once more, after a while */
+    TXN_FX_REPLY, /* outcome */
+    TXN_FX_DONE,   /* nothing is open any more: the machine may go. The last effect */
 };
 struct txn_effect {
     uint8_t type, outcome;
@@ -110,7 +110,7 @@ typedef void txn_sink(void *ctx, const struct txn_effect *fx);
 
 void txn_init(struct txn *t, struct txn_part *part, uint32_t count);
 /* Of a transaction whose commands come one by one: EVALUATING, without any part. */
-void txn_init_open(struct txn *t);
+void txn_init_interactive(struct txn *t);
 /* While EVALUATING: it has more parts from now on. Those that it had stand first in `part`, which
  * replaces the old array; the others are new. */
 void txn_grow(struct txn *t, struct txn_part *part, uint32_t count);

@@ -199,12 +199,12 @@ TEST(the_same_seed_gives_the_same_numbers)
 }
 
 struct timed {
-    struct alarm alarm;
+    struct timer alarm;
     uint64_t due; /* by the twin; UINT64_MAX: not set */
     const uint64_t *now;
 };
 
-static void timed_rings(struct alarm *a)
+static void timed_rings(struct timer *a)
 {
     struct timed *t = (struct timed *)a;
     assert_int_equal(t->due, *t->now);
@@ -214,25 +214,25 @@ static void timed_rings(struct alarm *a)
 TEST(alarms_ring_when_a_naive_twin_says)
 {
     struct timed timed[200];
-    struct alarms all = {0};
+    struct timer_heap all = {0};
     struct prng random;
     uint64_t now = 0;
     prng_init(&random, 1);
     for (int i = 0; i < 200; i++)
-        timed[i] = (struct timed){{.ring = timed_rings}, UINT64_MAX, &now};
+        timed[i] = (struct timed){{.fire = timed_rings}, UINT64_MAX, &now};
     for (; now < 50000; now++) {
         struct timed *t = &timed[prng_below(&random, 200)];
         uint64_t at = now + prng_below(&random, 1000), next = UINT64_MAX;
         if (at % 4 == 0)
-            alarm_clear(&all, &t->alarm), t->due = UINT64_MAX;
+            timer_cancel(&all, &t->alarm), t->due = UINT64_MAX;
         else
-            alarm_set(&all, &t->alarm, at), t->due = at < t->due ? at : t->due;
-        alarms_ring(&all, now, 200);
+            timer_set(&all, &t->alarm, at), t->due = at < t->due ? at : t->due;
+        timer_heap_fire(&all, now, 200);
         for (int i = 0; i < 200; i++)
             if (timed[i].due < next) next = timed[i].due;
-        assert_true(next > now && alarms_next(&all) == next);
+        assert_true(next > now && timer_heap_next(&all) == next);
     }
-    alarms_deinit(&all);
+    timer_heap_deinit(&all);
 }
 
 TEST_MAIN

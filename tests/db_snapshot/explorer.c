@@ -73,7 +73,7 @@ struct group {
     uint8_t bits, t, era, pending;
     struct entry log[PENDING];
     struct kept kept[ATTEMPTS + 1];
-    struct cut_hold hold;
+    struct freeze hold;
 };
 
 struct world {
@@ -91,8 +91,8 @@ struct world {
     uint8_t early[GROUPS]; /* its SNAP is chosen before the machine asks for it */
     uint8_t rows[GROUPS];
     uint64_t leadership[GROUPS];
-    struct cut machine;
-    struct cut_part cut_part[GROUPS];
+    struct db_snapshot_attempt machine;
+    struct db_snapshot_part cut_part[GROUPS];
     uint8_t changes, losses, doubles, runouts, crashes, unused[3];
 };
 _Static_assert(sizeof(struct world) % 8 == 0, "worlds are kept as words");
@@ -159,11 +159,11 @@ static void txn_sink_fx(void *ctx, const struct txn_effect *fx)
         (void)ask_add(
             (struct ask){.kind = FORGET, .actor = TXN, .group = (uint8_t)fx->part, .deaf = true});
         break;
-    case TXN_FX_ANSWER:
+    case TXN_FX_REPLY:
         w->told = (uint8_t)(fx->outcome + 1);
         if (narrate) printf("      T is %s\n", fx->outcome ? "not committed" : "committed");
         break;
-    case TXN_FX_OVER: break;
+    case TXN_FX_DONE: break;
     default: ASSERT(!"not lost, so not asked for");
     }
 }
@@ -228,11 +228,11 @@ static uint8_t rows_t(struct bytes rows)
     return rows.data[16] ? T_DECIDED : T_PREPARED;
 }
 
-static void hold_settle(struct cut_hold *h)
+static void hold_settle(struct freeze *h)
 {
     h->now = 1;
-    if (!h->cut) h->since = h->until = 0;
-    h->rests_until = h->last_ns = 0;
+    if (!h->snapshot_id) h->since = h->until = 0;
+    h->cooldown_until = h->last_ns = 0;
 }
 
 /* One of the cut's commands, as the leader evaluates it. */
@@ -246,14 +246,14 @@ static void evaluate_cut(struct ask *a)
     struct effect e;
     uint8_t arg[3][8] = {{a->cut}, {0}, {1}};
     cmd_fn *const fn[] = {
-        [FREEZE] = cut_freeze, [SNAP] = cut_snap, [RESUME] = cut_resume, [LETGO] = cut_let_go};
+        [FREEZE] = db_snapshot_cmd_freeze, [SNAP] = db_snapshot_cmd_snap, [RESUME] = db_snapshot_cmd_resume, [LETGO] = db_snapshot_cmd_letgo};
     if (!begun) view_init(&view), begun = true;
     for (int i = 0; i < 8; i++) arg[1][i] = (uint8_t)(w->leadership[a->group] >> 8 * i);
     if (a->kind == LETGO) arg[1][0] = 1;
     struct bytes v[5] = {BYTES("SYNOD"), BYTES("x"), {arg[0], 8}, {arg[1], 8}, {arg[2], 8}};
     buf_clear(&reply);
     view_begin(&view, &none, 0, 0, 0, (uint16_t)(a->group * 100), (uint16_t)(a->group * 100 + 100));
-    view.hold = &x->hold;
+    view.freeze = &x->hold;
     view.leadership = x->era + 1u;
     x->hold.now = 1;
     fn[a->kind](&view, &(struct cmd_args){v, 5}, &(struct reply){&reply, 2});
@@ -267,7 +267,7 @@ static void evaluate_cut(struct ask *a)
     }
     struct reader r = reader_of(buf_bytes(&view.effects));
     while (effects_next(&r, &e) == 1)
-        if (e.op == EFFECT_SNAP && e.ttl_ms) log_add(x, a);
+        if (e.op == EFFECT_DB_SNAPSHOT && e.ttl_ms) log_add(x, a);
     hold_settle(&x->hold);
 }
 
@@ -319,7 +319,7 @@ static void choose(uint32_t g)
         if (x->log[i].kind != SNAP) continue;
         struct kept *k = &x->kept[x->log[i].cut];
         if (!k->taken) *k = (struct kept){true, x->bits, x->t, 0};
-        hold_snapped(&x->hold, x->log[i].cut, 1, rows_of(x->t));
+        freeze_on_snap_applied(&x->hold, x->log[i].cut, 1, rows_of(x->t));
     }
     memset(x->log, 0, sizeof x->log);
     x->pending = 0;
@@ -353,7 +353,7 @@ static void change(uint32_t g, uint32_t keep)
     struct group *x = &w->group[g];
     for (uint32_t i = keep; i < x->pending; i++) x->log[i] = (struct entry){0};
     x->pending = (uint8_t)keep;
-    hold_lost(&x->hold, 1);
+    freeze_on_leadership_lost(&x->hold, 1);
     hold_settle(&x->hold);
     for (uint32_t i = w->asks; i-- > 0;) {
         struct ask *a = &w->ask[i];
@@ -367,33 +367,33 @@ static void change(uint32_t g, uint32_t keep)
 
 /* ---- the cut ---- */
 
-static void cut_sink_fx(void *ctx, const struct cut_effect *fx);
+static void cut_sink_fx(void *ctx, const struct db_snapshot_effect *fx);
 
 static void c_step(uint8_t event, uint32_t part)
 {
     w->machine.part = w->cut_part;
-    cut_step(&w->machine, event, part, cut_sink_fx, NULL);
+    db_snapshot_attempt_step(&w->machine, event, part, cut_sink_fx, NULL);
     w->machine.part = NULL;
 }
 
 static bool has_t(const struct kept *k, bool in)
 {
     bool done = k->t == T_DECIDED || k->t == T_DONE;
-    return done || (k->t == T_PREPARED && in && !MUTANT(MUTANT_CUT_OVERLAY));
+    return done || (k->t == T_PREPARED && in && !MUTANT(MUTANT_DB_SNAPSHOT_NO_OVERLAY));
 }
 
 static void check_cut(void)
 {
-    struct cut_row row[GROUPS];
+    struct db_snapshot_txn_row row[GROUPS];
     uint32_t rows = 0;
     for (uint32_t g = 0; g < GROUPS; g++) {
         struct reader r = reader_of(rows_of(w->rows[g]));
-        if (cut_rows_next(&r, &row[rows])) row[rows++].group = g;
+        if (db_snapshot_txn_next(&r, &row[rows])) row[rows++].group = g;
     }
-    cut_resolve(row, rows);
+    db_snapshot_resolve_txns(row, rows);
     const struct kept *k[GROUPS] = {&w->group[0].kept[w->cut], &w->group[1].kept[w->cut]};
     if (!k[0]->taken || !k[1]->taken) violate("a cut is made of which a group has nothing");
-    bool in = rows && row[0].in, t = has_t(k[0], in), x = k[0]->bits & X;
+    bool in = rows && row[0].included, t = has_t(k[0], in), x = k[0]->bits & X;
     if (t != has_t(k[1], in)) violate("a transaction is in the cut in half");
     if (k[1]->bits & Y && !x) violate("y without x");
     if (k[1]->bits & Z && !x) violate("z without x");
@@ -409,21 +409,21 @@ static void cut_ask(uint8_t kind, uint32_t g)
     (void)ask_add((struct ask){.kind = kind, .actor = CUT, .group = (uint8_t)g, .cut = w->cut});
 }
 
-static void cut_sink_fx(void *ctx, const struct cut_effect *fx)
+static void cut_sink_fx(void *ctx, const struct db_snapshot_effect *fx)
 {
     (void)ctx;
     switch (fx->type) {
-    case CUT_FX_FREEZE: cut_ask(FREEZE, fx->part); break;
-    case CUT_FX_SNAP:
+    case DB_SNAPSHOT_FX_FREEZE: cut_ask(FREEZE, fx->part); break;
+    case DB_SNAPSHOT_FX_SNAP:
         if (!early) cut_ask(SNAP, fx->part);
         break;
-    case CUT_FX_RESUME: cut_ask(RESUME, fx->part); break;
-    case CUT_FX_LET_GO:
+    case DB_SNAPSHOT_FX_RESUME: cut_ask(RESUME, fx->part); break;
+    case DB_SNAPSHOT_FX_RELEASE:
         ask_add(
             (struct ask){.kind = LETGO, .actor = CUT, .cut = w->cut, .group = (uint8_t)fx->part})
             ->deaf = true;
         break;
-    case CUT_FX_MADE:
+    case DB_SNAPSHOT_FX_CREATED:
         w->made = true;
         w->cut_runs = false;
         check_cut();
@@ -441,8 +441,8 @@ static void cut_begin(void)
     memcpy(w->acked_before, w->acked, sizeof w->acked);
     w->told_before = w->told;
     memset(w->early, 0, sizeof w->early);
-    cut_init(&w->machine, w->cut_part, GROUPS);
-    c_step(CUT_EV_BEGIN, 0);
+    db_snapshot_attempt_init(&w->machine, w->cut_part, GROUPS);
+    c_step(DB_SNAPSHOT_EV_BEGIN, 0);
 }
 
 static void cut_answered(const struct ask *a)
@@ -460,9 +460,9 @@ static void cut_answered(const struct ask *a)
         }
     }
     if (a->kind == RESUME) w->rows[g] = a->rows;
-    c_step(a->yes ? CUT_EV_YES : CUT_EV_NO, g);
-    if (!early || w->machine.phase != CUT_SNAPPING || !w->cut_runs) return;
-    for (uint32_t i = 0; i < GROUPS; i++) c_step(CUT_EV_YES, i); /* they were asked before */
+    c_step(a->yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, g);
+    if (!early || w->machine.phase != DB_SNAPSHOT_SNAPPING || !w->cut_runs) return;
+    for (uint32_t i = 0; i < GROUPS; i++) c_step(DB_SNAPSHOT_EV_YES, i); /* they were asked before */
 }
 
 /* ---- clients ---- */
@@ -530,9 +530,9 @@ static bool may_leave(const struct ask *a)
     struct group *x = &w->group[a->group];
     bool passes = a->kind >= FREEZE;
     bool read = a->kind == READ_X || a->kind == READ_T;
-    struct cut_hold h = x->hold;
+    struct freeze h = x->hold;
     if (a->stage != HELD || a->place) return false;
-    return passes || a->era != x->era || !hold_keeps(&h, 1, read);
+    return passes || a->era != x->era || !freeze_delays_reply(&h, 1, read);
 }
 
 static uint32_t actions(struct action *out)
@@ -558,7 +558,7 @@ static uint32_t actions(struct action *out)
         if (x->pending) out[n++] = (struct action){CHOOSE, g, 0};
         for (uint8_t k = 0; k <= x->pending && w->changes < changes_max; k++)
             out[n++] = (struct action){CHANGE, g, k};
-        if (x->hold.cut && w->runouts < runouts_max) out[n++] = (struct action){RUN_OUT, g, 0};
+        if (x->hold.snapshot_id && w->runouts < runouts_max) out[n++] = (struct action){RUN_OUT, g, 0};
     }
     if (w->cut_runs && w->crashes < crashes_max) {
         out[n++] = (struct action){CRASH, 0, 0};
@@ -623,17 +623,17 @@ static void act(struct action a)
         break;
     case RUN_OUT:
         w->runouts++;
-        (void)hold_holds(&w->group[a.a].hold, w->group[a.a].hold.until);
+        (void)freeze_is_active(&w->group[a.a].hold, w->group[a.a].hold.until);
         hold_settle(&w->group[a.a].hold);
         break;
     case CRASH: crash(a.a); break;
-    default: w->crashes++; c_step(CUT_EV_LATE, 0);
+    default: w->crashes++; c_step(DB_SNAPSHOT_EV_TIMEOUT, 0);
     }
     /* What is pending delays replies, which may be late anyway: where no leader changes any more it
      * is chosen at once. */
     for (uint32_t g = 0; g < GROUPS && w->changes >= changes_max; g++) choose(g);
     if (!w->cut_runs) { /* what nobody looks at any more */
-        w->machine = (struct cut){0};
+        w->machine = (struct db_snapshot_attempt){0};
         memset(w->cut_part, 0, sizeof w->cut_part);
         memset(w->leadership, 0, sizeof w->leadership);
         memset(w->rows, 0, sizeof w->rows);

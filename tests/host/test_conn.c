@@ -473,7 +473,7 @@ static bool all_is_kept(void *ctx)
     struct kept *k = ctx;
     ssize_t n = send(k->fd, k->b.data + k->sent, k->b.size - k->sent, MSG_NOSIGNAL);
     if (n > 0) k->sent += (size_t)n;
-    return k->server.conn->kept == k->b.size;
+    return k->server.conn->input_bytes == k->b.size;
 }
 
 /* 20 MB are more than the kernel keeps for both ends. */
@@ -486,7 +486,7 @@ BOTH(a_paused_connection_is_read_on_as_far_as_it_keeps)
     world_listen(&w, &end_handler, &k.server, address);
     k.fd = world_socket(address);
     world_run(&w, end_is_open, &k.server);
-    io_conn_set_keep(k.server.conn, 30u << 20);
+    io_conn_set_paused_input_max(k.server.conn, 30u << 20);
     io_conn_pause(k.server.conn, true);
     stream_append(&k.b, 0, 20u << 20);
 
@@ -495,12 +495,12 @@ BOTH(a_paused_connection_is_read_on_as_far_as_it_keeps)
     close(k.fd); /* its end comes behind its bytes */
     world_idle(&w, 5);
     assert_int_equal(k.server.calls + k.server.closed, 0);
-    assert_true(w.io->kept >= k.b.size);
+    assert_true(w.io->input_memory >= k.b.size);
     io_conn_pause(k.server.conn, false);
     world_run(&w, end_is_closed, &k.server);
     assert_int_equal(k.server.received, k.b.size);
     assert_false(k.server.wrong);
-    assert_int_equal(w.io->kept, 0);
+    assert_int_equal(w.io->input_memory, 0);
     buf_deinit(&k.b);
     world_end(&w);
 }
@@ -514,14 +514,14 @@ BOTH(a_paused_connection_is_not_read_beyond_what_all_may_keep)
     world_listen(&w, &end_handler, &k.server, address);
     k.fd = world_socket(address);
     world_run(&w, end_is_open, &k.server);
-    io_conn_set_keep(k.server.conn, 30u << 20);
-    w.io->kept_max = 1u << 20;
+    io_conn_set_paused_input_max(k.server.conn, 30u << 20);
+    w.io->input_memory_max = 1u << 20;
     io_conn_pause(k.server.conn, true);
     stream_append(&k.b, 0, 20u << 20);
     for (int i = 0; i < 200; i++) (void)all_is_kept(&k), world_idle(&w, 1);
-    assert_true(w.io->kept >= 1u << 20 && w.io->kept <= 4u << 20);
+    assert_true(w.io->input_memory >= 1u << 20 && w.io->input_memory <= 4u << 20);
 
-    w.io->kept_max = 0;
+    w.io->input_memory_max = 0;
     io_conn_pause(k.server.conn, true); /* there is room again */
     world_run(&w, all_is_kept, &k);
 

@@ -99,7 +99,7 @@ ALL(files_are_made_listed_renamed_and_removed)
     names[0] = 0;
     assert_int_equal(io_file_list(w.io, "", append_name, names), 0);
     assert_string_equal(names, "log-2 log-3 meta ");
-    assert_true(io_room(w.io) > 0);
+    assert_true(io_disk_free_bytes(w.io) > 0);
     world_end(&w);
 }
 
@@ -206,17 +206,17 @@ ALL(blocking_reads_and_writes_of_any_alignment_agree_with_memory)
         if (n == 0) continue;
         if (prng_chance(&r, 500000)) {
             for (size_t k = 0; k < n; k++) model[offset + k] = (uint8_t)prng_u64(&r);
-            assert_int_equal(io_file_write_now(w.io, f, model + offset, n, offset), 0);
+            assert_int_equal(io_file_write_blocking(w.io, f, model + offset, n, offset), 0);
             if (offset + n > size) size = offset + n;
             assert_int_equal(io_file_size(w.io, f), size);
         } else {
             int64_t want = (int64_t)(offset + n > size ? size - offset : n);
-            assert_int_equal(io_file_read_now(w.io, f, data, n, offset), want);
+            assert_int_equal(io_file_read_blocking(w.io, f, data, n, offset), want);
             assert_memory_equal(data, model + offset, (size_t)want);
         }
     }
     assert_true(size > SIZE);
-    assert_int_equal(io_file_read_now(w.io, f, data, 100, size + 10000), 0);
+    assert_int_equal(io_file_read_blocking(w.io, f, data, 100, size + 10000), 0);
     io_file_close(w.io, f);
     mem_free(model), mem_free(data);
     world_end(&w);
@@ -236,9 +236,9 @@ static void both_ways_run(void *ctx)
     uint8_t data[1000], back[1000];
     for (int i = 0; i < 20 && !b->error; i++) {
         memset(data, i, sizeof data);
-        b->error = io_file_write_now(b->w->io, b->f, data, sizeof data,
+        b->error = io_file_write_blocking(b->w->io, b->f, data, sizeof data,
                                      (uint64_t)(40 * IO_BLOCK + i * 1000));
-        if (!b->error && io_file_read_now(b->w->io, b->f, back, sizeof back,
+        if (!b->error && io_file_read_blocking(b->w->io, b->f, back, sizeof back,
                                           (uint64_t)(40 * IO_BLOCK + i * 1000)) != 1000)
             b->error = -EIO;
         if (!b->error && memcmp(data, back, sizeof data) != 0) b->error = -EBADMSG;
@@ -288,7 +288,7 @@ ALL(a_file_closed_under_a_write_stays_until_the_write_is_done)
     assert_int_equal(o.result, 0);
     memset(data, 0, IO_BLOCK);
     assert_int_equal(io_file_open(w.io, "f", 0, &f), 0);
-    assert_int_equal(io_file_read_now(w.io, f, data, IO_BLOCK, 0), IO_BLOCK);
+    assert_int_equal(io_file_read_blocking(w.io, f, data, IO_BLOCK, 0), IO_BLOCK);
     assert_int_equal(data[77], 5);
     o.done = 0;
     io_file_write(w.io, f,
@@ -329,16 +329,16 @@ ALL(planted_faults_fail_writes_delay_them_and_hide_room)
     struct io_file *f;
     world_make_dir(&w);
     world_start(&w, backend, "write-eio-after=2,enospc-room=12345,dsync-delay-ms=30");
-    assert_int_equal(io_room(w.io), 12345);
+    assert_int_equal(io_disk_free_bytes(w.io), 12345);
     assert_int_equal(io_file_open(w.io, "f", FILE_BYTES, &f), 0);
     uint8_t *data = aligned(IO_BLOCK);
     uint64_t before = io_now(w.io);
     assert_int_equal(write_and_wait(&w, f, data, IO_BLOCK, 0), 0);
     assert_true(io_now(w.io) - before >= 30 * 1000000);
-    assert_int_equal(io_file_write_now(w.io, f, data, 10, 0), 0);
+    assert_int_equal(io_file_write_blocking(w.io, f, data, 10, 0), 0);
     memset(data, 9, IO_BLOCK);
     assert_int_equal(write_and_wait(&w, f, data, IO_BLOCK, 0), -EIO);
-    assert_int_equal(io_file_write_now(w.io, f, data, 10, 0), -EIO);
+    assert_int_equal(io_file_write_blocking(w.io, f, data, 10, 0), -EIO);
     assert_int_equal(read_and_wait(&w, f, data, IO_BLOCK, 0), IO_BLOCK);
     assert_int_equal(data[0], 0);
     io_file_close(w.io, f);
@@ -453,7 +453,7 @@ ALL(a_file_system_without_direct_io_serves_too)
     memset(data, 3, IO_BLOCK);
     assert_int_equal(write_and_wait(&w, f, data, IO_BLOCK, IO_BLOCK), 0);
     uint8_t byte = 0;
-    assert_int_equal(io_file_read_now(w.io, f, &byte, 1, IO_BLOCK + 5), 1);
+    assert_int_equal(io_file_read_blocking(w.io, f, &byte, 1, IO_BLOCK + 5), 1);
     assert_int_equal(byte, 3);
     io_file_close(w.io, f);
     free(data);
@@ -476,16 +476,16 @@ TEST(a_disk_with_a_cache_and_without_fua_needs_flushes)
 {
     struct world w = {0};
     world_make_dir(&w);
-    assert_false(file_pool_queue_flushes(w.dir)); /* nothing known: tmpfs, overlay */
+    assert_false(file_pool_queue_needs_flush(w.dir)); /* nothing known: tmpfs, overlay */
     put_word(w.dir, "write_cache", "write back\n");
-    assert_true(file_pool_queue_flushes(w.dir)); /* an older Linux says nothing of FUA */
+    assert_true(file_pool_queue_needs_flush(w.dir)); /* an older Linux says nothing of FUA */
     put_word(w.dir, "fua", "0\n");
-    assert_true(file_pool_queue_flushes(w.dir));
+    assert_true(file_pool_queue_needs_flush(w.dir));
     put_word(w.dir, "fua", "1\n");
-    assert_false(file_pool_queue_flushes(w.dir));
+    assert_false(file_pool_queue_needs_flush(w.dir));
     put_word(w.dir, "write_cache", "write through\n");
     put_word(w.dir, "fua", "0\n");
-    assert_false(file_pool_queue_flushes(w.dir));
+    assert_false(file_pool_queue_needs_flush(w.dir));
     world_remove_dir(w.dir);
 }
 
@@ -496,8 +496,8 @@ TEST(flushes_are_asked_of_the_disk_under_the_directory)
     char path[128];
     if (!mkdtemp(w.dir)) skip();
     int fd = open(w.dir, O_RDONLY | O_DIRECTORY);
-    assert_false(file_pool_flushes(fd));
-    assert_false(file_pool_flushes(-1));
+    assert_false(file_pool_disk_needs_flush(fd));
+    assert_false(file_pool_disk_needs_flush(-1));
     close(fd);
     world_remove_dir(w.dir);
 
@@ -506,7 +506,7 @@ TEST(flushes_are_asked_of_the_disk_under_the_directory)
     assert_int_equal(fstat(fd, &st), 0);
     snprintf(path, sizeof path, "/sys/dev/block/%u:%u/queue", major(st.st_dev), minor(st.st_dev));
     if (access(path, F_OK) == 0)
-        assert_int_equal(file_pool_flushes(fd), file_pool_queue_flushes(path));
+        assert_int_equal(file_pool_disk_needs_flush(fd), file_pool_queue_needs_flush(path));
     close(fd);
     world_remove_dir(w.dir);
 }
@@ -515,15 +515,15 @@ TEST(threads_write_while_the_node_computes_and_the_disk_needs_flushes)
 {
     static const uint64_t ms = 1000000;
     struct host h = {.writes = HOST_WRITES_AUTO};
-    assert_false(file_pool_writes(&h, 5 * ms)); /* nothing was ever computed */
-    h.computed_at = 1000 * ms;
-    assert_true(file_pool_writes(&h, 1000 * ms));
-    assert_true(file_pool_writes(&h, 5999 * ms));
-    assert_false(file_pool_writes(&h, 6000 * ms));
-    h.writes = HOST_WRITES_BY_RING;
-    assert_false(file_pool_writes(&h, 1000 * ms));
+    assert_false(file_pool_handles_writes(&h, 5 * ms)); /* nothing was ever computed */
+    h.batch_started_at = 1000 * ms;
+    assert_true(file_pool_handles_writes(&h, 1000 * ms));
+    assert_true(file_pool_handles_writes(&h, 5999 * ms));
+    assert_false(file_pool_handles_writes(&h, 6000 * ms));
+    h.writes = HOST_WRITES_BY_URING;
+    assert_false(file_pool_handles_writes(&h, 1000 * ms));
     h.writes = HOST_WRITES_BY_THREADS;
-    assert_true(file_pool_writes(&h, 9000 * ms));
+    assert_true(file_pool_handles_writes(&h, 9000 * ms));
 }
 
 static void nothing(void *ctx)

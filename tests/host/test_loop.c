@@ -376,13 +376,13 @@ static uint64_t long_turn(void *ctx, uint64_t now)
     struct long_turn *l = ctx;
     struct io *io = host_io(l->host);
     if (++l->turns == 2) {
-        io_doing(io, "first", UINT32_MAX);
-        io_doing(io, "second", 7);
+        io_set_activity(io, "first", UINT32_MAX);
+        io_set_activity(io, "second", 7);
         if (l->sleeps)
             usleep(60000);
         else
             spin(io, 60000000);
-        io_doing(io, "third", 8);
+        io_set_activity(io, "third", 8);
         spin(io, 1000000);
     }
     if (l->turns == 4) host_stop(l->host);
@@ -390,7 +390,7 @@ static uint64_t long_turn(void *ctx, uint64_t now)
 }
 
 static void long_turn_run(enum host_backend backend, bool sleeps, char kept[1024],
-                          struct io_turns *turns)
+                          struct io_loop_stats *turns)
 {
     char error[256];
     struct host_options options = {.backend = backend, .log = keep_line, .log_ctx = kept};
@@ -398,27 +398,27 @@ static void long_turn_run(enum host_backend backend, bool sleeps, char kept[1024
     assert_non_null(l.host);
     host_io(l.host)->client = (struct io_client){long_turn, &l};
     host_run(l.host);
-    io_turns(host_io(l.host), turns);
+    io_get_loop_stats(host_io(l.host), turns);
     host_free(l.host);
 }
 
 BOTH(a_long_turn_is_noted_with_what_took_longest)
 {
     char kept[1024] = "";
-    struct io_turns t;
+    struct io_loop_stats t;
     long_turn_run(backend, false, kept, &t);
-    assert_true(t.count >= 1);
+    assert_true(t.stall_count >= 1);
     assert_true(t.longest.ns >= 61000000 && t.longest.cpu_ns <= t.longest.ns);
-    assert_string_equal(t.longest.what, "second");
+    assert_string_equal(t.longest.activity, "second");
     assert_int_equal(t.longest.group, 7);
-    assert_int_equal(t.lately.ns, t.longest.ns);
+    assert_int_equal(t.longest_recent.ns, t.longest.ns);
     assert_non_null(strstr(kept, "of the processor: second, group 7\n"));
 }
 
 BOTH(a_turn_that_waits_takes_no_processor_time)
 {
     char kept[1024] = "";
-    struct io_turns t;
+    struct io_loop_stats t;
     long_turn_run(backend, true, kept, &t);
     assert_true(t.longest.ns >= 61000000);
     assert_true(t.longest.cpu_ns < t.longest.ns - 50000000);

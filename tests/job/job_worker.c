@@ -3,5 +3,5 @@
 
 int main(void)
 {
-    return nursery_main();
+    return fork_server_main();
 }

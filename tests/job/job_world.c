@@ -94,7 +94,7 @@ static void sink(void *ctx, const struct job_effect *fx)
         if (chance(c->w, 50)) a->alive = false; /* else the word is late */
         break;
     }
-    case JOB_FX_OVER: c->o->alive = false; break;
+    case JOB_FX_FINISHED: c->o->alive = false; break;
     default: later(c->w, c->o, fx); break;
     }
 }
@@ -153,7 +153,7 @@ static void at_home_write(struct world *w, const struct world_op *op, bool answe
         home_set(w, op, op->revision);
     else if (op->epoch != w->home_epoch)
         ev.type = JOB_EV_DEPOSED;
-    if (!answered) ev.type = JOB_EV_WRITE_LOST;
+    if (!answered) ev.type = JOB_EV_WRITE_UNKNOWN;
     if (w->owner[op->answers].job.epoch == op->epoch) step(w, op->answers, ev);
 }
 
@@ -175,7 +175,7 @@ static void at_home_publish(struct world *w, const struct world_op *op, bool ans
         home_set(w, op, op->revision + 1);
         count_published(w, op);
     }
-    if (!answered) ev.type = JOB_EV_PUBLISH_LOST;
+    if (!answered) ev.type = JOB_EV_PUBLISH_UNKNOWN;
     if (w->owner[op->answers].job.epoch == op->epoch) step(w, op->answers, ev);
 }
 
@@ -185,7 +185,7 @@ static void make_cut(struct world *w, const struct world_op *op)
     if (!o->alive || o->job.epoch != op->epoch) return;
     if (!w->calm && chance(w, 20)) {
         step(w, op->answers,
-             (struct job_event){.type = JOB_EV_CUT_FAILED, .text = BYTES("no cut")});
+             (struct job_event){.type = JOB_EV_SNAPSHOT_FAILED, .text = BYTES("no cut")});
         return;
     }
     for (int n = 0; n < WORLD_NODES; n++) w->snapshot[n] = w->up[n];
@@ -193,9 +193,9 @@ static void make_cut(struct world *w, const struct world_op *op)
     for (uint32_t m = 0; m < w->maps; m++) {
         uint32_t holder[3];
         for (uint32_t i = 0; i < 3; i++) holder[i] = (m + i) % WORLD_NODES + 1;
-        job_hold(&o->job, m, holder, 3);
+        job_set_holders(&o->job, m, holder, 3);
     }
-    step(w, op->answers, (struct job_event){.type = JOB_EV_CUT_MADE, .snapshot = 77});
+    step(w, op->answers, (struct job_event){.type = JOB_EV_SNAPSHOT_CREATED, .snapshot = 77});
 }
 
 static void fence(struct world *w, uint64_t epoch)
@@ -239,11 +239,11 @@ static void deliver(struct world *w, struct world_op *op)
             at_home_publish(w, &now, answered);
         }
         break;
-    case JOB_FX_CUT: make_cut(w, &now); break;
+    case JOB_FX_SNAPSHOT: make_cut(w, &now); break;
     case JOB_FX_FENCE: fence(w, now.epoch); break;
     case JOB_FX_DROP: drop(w, &now); break;
     }
-    if (again && now.type != JOB_FX_CUT && now.type != JOB_FX_DROP)
+    if (again && now.type != JOB_FX_SNAPSHOT && now.type != JOB_FX_DROP)
         *new_op(w) = now;
     else
         buf_deinit(&now.record);

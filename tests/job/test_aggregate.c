@@ -164,7 +164,7 @@ static struct rows distributed(struct world *w, const struct job_spec *s, uint32
         struct record r;
         task[t] = aggregate_new(s, 64 << 20);
         while (record_next(&in, &r) == RECORD_OK)
-            if (job_spec_wants(s, r.key, r.type))
+            if (job_spec_matches(s, r.key, r.type))
                 assert_int_equal(aggregate_feed(task[t], &r), AGGREGATE_OK);
         assert_int_equal(in.size, 0);
     }
@@ -417,7 +417,7 @@ static void feed_number(struct aggregate *a, uint64_t key, double v)
 TEST(distinct_of_many_is_within_two_per_cent_and_says_that_it_is_an_estimate)
 {
     struct job_spec s = query("DISTINCT");
-    static const size_t size[] = {AGGREGATE_EXACT / 3, AGGREGATE_EXACT, 150000, 600000};
+    static const size_t size[] = {AGGREGATE_EXACT_MAX / 3, AGGREGATE_EXACT_MAX, 150000, 600000};
     for (size_t i = 0; i < sizeof size / sizeof *size; i++) {
         struct aggregate *a = aggregate_new(&s, 1 << 20), *b = aggregate_new(&s, 1 << 20);
         struct buf partial = {0};
@@ -431,7 +431,7 @@ TEST(distinct_of_many_is_within_two_per_cent_and_says_that_it_is_an_estimate)
         struct rows got = rows_new();
         aggregate_finish(a, take_row, &got);
         double is = strtod(strchr(got.text[0], '|') + 1, NULL);
-        bool exact = distinct <= AGGREGATE_EXACT;
+        bool exact = distinct <= AGGREGATE_EXACT_MAX;
         assert_int_equal(exact, has(&got, "#method|exact"));
         if (fabs(is - (double)distinct) > (exact ? 0 : 0.02 * (double)distinct))
             fail_msg("%g of %zu", is, distinct);

@@ -54,12 +54,12 @@ static struct result run(const struct job_spec *s, const struct rig_options *o, 
                                                .tasks = s->tasks,
                                                .partitions = o->partitions ? o->partitions : 1,
                                                .reduces = o->reduces},
-                                      .nursery = process ? rig_nursery() : NULL,
+                                      .fork_server = process ? rig_nursery() : NULL,
                                       .dir = "/tmp",
                                       .out = put,
                                       .ctx = &r});
     do {
-        while (in.size && task_engine_has_room(e)) feed(e, o->reduces, &in);
+        while (in.size && task_engine_can_feed(e)) feed(e, o->reduces, &in);
         if (!in.size) task_engine_end(e);
         state = task_engine_pump(e, 20);
     } while (state == TASK_ENGINE_RUNS);

@@ -144,12 +144,12 @@ TEST(keys_are_wanted_by_pattern_and_type)
     struct job_spec s;
     struct job_spec_error e;
     assert_true(parse("RUN GREP user:* MATCH order:* TYPE hash", &s, &e));
-    assert_true(job_spec_wants(&s, BYTES("order:1"), RECORD_HASH));
-    assert_false(job_spec_wants(&s, BYTES("order:1"), RECORD_STRING));
-    assert_false(job_spec_wants(&s, BYTES("user:1"), RECORD_HASH)); /* its text, not a pattern */
+    assert_true(job_spec_matches(&s, BYTES("order:1"), RECORD_HASH));
+    assert_false(job_spec_matches(&s, BYTES("order:1"), RECORD_STRING));
+    assert_false(job_spec_matches(&s, BYTES("user:1"), RECORD_HASH)); /* its text, not a pattern */
     assert_true(parse("RUN JOIN user:* FIELD id MATCH order:*", &s, &e));
-    assert_true(job_spec_wants(&s, BYTES("user:1"), RECORD_HASH));
-    assert_false(job_spec_wants(&s, BYTES("item:1"), RECORD_HASH));
+    assert_true(job_spec_matches(&s, BYTES("user:1"), RECORD_HASH));
+    assert_false(job_spec_matches(&s, BYTES("item:1"), RECORD_HASH));
 }
 
 TEST(a_spec_comes_back_from_its_bytes_and_not_from_fewer)
@@ -243,7 +243,7 @@ static void read_twin(const struct twin *t, const struct record *r)
     struct reader at = record_items(r);
     uint32_t n = 0;
     assert_int_equal(r->type, t->type);
-    assert_int_equal(r->further, t->further);
+    assert_int_equal(r->continuation, t->further);
     assert_int_equal(r->count, t->count);
     assert_true(bytes_equal(r->key, t->key));
     for (; record_item(r, &at, &it); n++) {

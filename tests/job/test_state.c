@@ -96,10 +96,10 @@ TEST(a_map_task_runs_where_its_range_is_and_at_its_leader_last)
         TELL(&r, .type = JOB_EV_NODE_UP, .node = n, .slots = n == 3 ? 1 : 4);
     TELL(&r, .type = JOB_EV_BEGIN);
     write_through(&r);
-    assert_int_equal(count(&r, JOB_FX_CUT), 1);
+    assert_int_equal(count(&r, JOB_FX_SNAPSHOT), 1);
     assert_true(job_set_maps(&r.job, 2));
-    for (uint32_t m = 0; m < 2; m++) job_hold(&r.job, m, holder[m], 2);
-    TELL(&r, .type = JOB_EV_CUT_MADE, .snapshot = 9);
+    for (uint32_t m = 0; m < 2; m++) job_set_holders(&r.job, m, holder[m], 2);
+    TELL(&r, .type = JOB_EV_SNAPSHOT_CREATED, .snapshot = 9);
     write_through(&r);
     assert_int_equal(count(&r, JOB_FX_START), 2);
     assert_int_equal(r.fx[0].node, 3); /* though node 1 is freer */
@@ -174,9 +174,9 @@ TEST(who_says_nothing_for_half_a_minute_is_given_up)
     struct rig r;
     begun(&r, 1, 2, 1);
     struct job_effect first = *find(&r, JOB_FX_START);
-    r.now_ms += JOB_SILENT_MS;
+    r.now_ms += JOB_ATTEMPT_TIMEOUT_MS;
     tell(&r, of(JOB_EV_PROGRESS, &first));
-    r.now_ms += JOB_SILENT_MS;
+    r.now_ms += JOB_ATTEMPT_TIMEOUT_MS;
     TELL(&r, .type = JOB_EV_TICK);
     assert_null(find(&r, JOB_FX_KILL));
     r.now_ms += 1;
@@ -210,8 +210,8 @@ static void held_by_two(struct rig *r)
     TELL(r, .type = JOB_EV_BEGIN);
     write_through(r);
     assert_true(job_set_maps(&r->job, 1));
-    job_hold(&r->job, 0, holder, 2);
-    TELL(r, .type = JOB_EV_CUT_MADE, .snapshot = 9);
+    job_set_holders(&r->job, 0, holder, 2);
+    TELL(r, .type = JOB_EV_SNAPSHOT_CREATED, .snapshot = 9);
     write_through(r);
 }
 
@@ -322,8 +322,8 @@ TEST(a_new_owner_knows_all_that_the_old_one_knew)
     TELL(&r, .type = JOB_EV_BEGIN);
     write_through(&r);
     assert_true(job_set_maps(&r.job, 2));
-    for (uint32_t m = 0; m < 2; m++) job_hold(&r.job, m, holder, 2);
-    TELL(&r, .type = JOB_EV_CUT_MADE, .snapshot = 9);
+    for (uint32_t m = 0; m < 2; m++) job_set_holders(&r.job, m, holder, 2);
+    TELL(&r, .type = JOB_EV_SNAPSHOT_CREATED, .snapshot = 9);
     write_through(&r);
     struct job_effect a = r.fx[0], b = r.fx[1];
     r.now_ms += 1000;

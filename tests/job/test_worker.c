@@ -209,7 +209,7 @@ TEST(a_map_sends_each_key_to_the_partition_of_its_hash)
     if (!r.done) fail_msg("%s", r.error);
     for (uint32_t p = 0; p < 4; p++) {
         struct reader at = reader_of(buf_bytes(&r.pairs[p]));
-        for (; reader_left(&at); pairs++) {
+        for (; reader_remaining(&at); pairs++) {
             assert_int_equal(hash64(reader_blob(&at), 0) % 4, p);
             (void)reader_blob(&at);
         }
@@ -734,7 +734,7 @@ TEST(a_worker_computes_when_nothing_else_does)
 {
     char error[WORKER_ERROR_MAX];
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
-    struct worker_options wo = {.nursery = rig_nursery(), .spill_fd = -1};
+    struct worker_options wo = {.fork_server = rig_nursery(), .spill_fd = -1};
     struct worker *w = worker_spawn(&wo, &s, &(struct worker_task){0}, error);
     if (!w) fail_msg("%s", error);
     for (int i = 0; i < 1000 && sched_getscheduler(worker_pid(w)) != SCHED_IDLE; i++) usleep(10000);
@@ -766,11 +766,11 @@ TEST(a_program_that_is_none_is_told)
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
     for (int i = 0; i < 2; i++) {
         char error[WORKER_ERROR_MAX] = "";
-        struct nursery *n = nursery_new(programs[i]);
-        struct worker_options wo = {.nursery = n, .spill_fd = -1};
+        struct fork_server *n = fork_server_new(programs[i]);
+        struct worker_options wo = {.fork_server = n, .spill_fd = -1};
         assert_null(worker_spawn(&wo, &s, &(struct worker_task){0}, error));
         if (!strstr(error, programs[i]) || !strstr(error, said[i])) fail_msg("%s", error);
-        nursery_free(n);
+        fork_server_free(n);
     }
 }
 
@@ -778,7 +778,7 @@ TEST(a_program_that_is_none_is_told)
 static void *spawns(void *nursery)
 {
     struct job_spec s = RIG_SPEC("j", "MAP", "LUA", "function map() end", "REDUCE", "COUNT");
-    struct worker_options wo = {.nursery = nursery, .spill_fd = -1};
+    struct worker_options wo = {.fork_server = nursery, .spill_fd = -1};
     char error[WORKER_ERROR_MAX];
     for (int i = 0; i < 20; i++) {
         struct worker *w = worker_spawn(&wo, &s, &(struct worker_task){0}, error);
@@ -791,14 +791,14 @@ static void *spawns(void *nursery)
 TEST(threads_share_a_nursery)
 {
     pthread_t thread[4];
-    struct nursery *n = nursery_new(getenv("JOB_WORKER"));
+    struct fork_server *n = fork_server_new(getenv("JOB_WORKER"));
     for (int i = 0; i < 4; i++) assert_int_equal(pthread_create(&thread[i], NULL, spawns, n), 0);
     for (int i = 0; i < 4; i++) {
         void *wrong;
         assert_int_equal(pthread_join(thread[i], &wrong), 0);
         if (wrong) fail_msg("%s", (char *)wrong);
     }
-    nursery_free(n);
+    fork_server_free(n);
 }
 
 TEST_MAIN

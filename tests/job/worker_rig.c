@@ -64,7 +64,7 @@ static bool on_event(struct worker *w, const struct worker_event *ev, struct rig
 static void feed(struct worker *w, struct bytes *input, bool *ended, uint64_t *fed,
                  uint64_t kill_after)
 {
-    size_t n = worker_room(w) < input->size ? worker_room(w) : input->size;
+    size_t n = worker_queue_free(w) < input->size ? worker_queue_free(w) : input->size;
     worker_input(w, bytes_of(input->data, n));
     *input = bytes_of(input->data + n, input->size - n);
     *fed += n;
@@ -76,11 +76,11 @@ static void feed(struct worker *w, struct bytes *input, bool *ended, uint64_t *f
     (void)worker_write(w);
 }
 
-struct nursery *rig_nursery(void)
+struct fork_server *rig_nursery(void)
 {
-    static struct nursery *nursery;
+    static struct fork_server *nursery;
     assert_non_null(getenv("JOB_WORKER"));
-    if (!nursery) nursery = nursery_new(getenv("JOB_WORKER"));
+    if (!nursery) nursery = fork_server_new(getenv("JOB_WORKER"));
     return nursery;
 }
 
@@ -89,7 +89,7 @@ struct rig_result rig_run(const struct job_spec *spec, const struct rig_options 
 {
     struct rig_result r = {0};
     int spill = o->spill_fd ? o->spill_fd : worker_spill_open("/tmp");
-    struct worker_options wo = {.nursery = rig_nursery(), .spill_fd = spill};
+    struct worker_options wo = {.fork_server = rig_nursery(), .spill_fd = spill};
     struct worker_task task = {.task = o->task,
                                .attempt = o->attempt,
                                .tasks = spec->tasks,
@@ -134,7 +134,7 @@ struct buf rig_lines(const struct buf *pairs)
 {
     struct buf out = {0};
     struct reader r = reader_of(buf_bytes(pairs));
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         char text[40];
         struct task_value v;
         struct bytes key = reader_blob(&r), value = reader_blob(&r);

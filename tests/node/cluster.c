@@ -42,7 +42,7 @@ void cluster_put_back(struct cluster *c, uint32_t node)
 {
     struct member *m = &c->member[node];
     assert_null(m->node);
-    world_put_back(c->w, m->host, m->copy);
+    world_restore_disk(c->w, m->host, m->copy);
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_copy(m->disk_copy);
 }
@@ -56,9 +56,9 @@ static void remove_file(void *ctx, const char *name)
 static void set_aside(struct member *m)
 {
     struct io *io = world_io(m->cluster->w, m->host);
-    if (!node_past_disk(io)) return;
+    if (!node_rolled_back_disk_id(io)) return;
     assert_int_equal(io_file_list(io, "", remove_file, io), 0);
-    assert_int_equal(node_join_anew(io), 0);
+    assert_int_equal(node_reset_for_rejoin(io), 0);
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_new();
 }
@@ -125,7 +125,7 @@ static void on_replica(void *ctx, enum node_replica_event what, uint32_t group, 
     struct member *m = ctx;
     (void)group, (void)replica, (void)position, (void)last_valid;
     m->installs += what == NODE_REPLICA_INSTALLED;
-    m->sends += what == NODE_REPLICA_SENDS;
+    m->sends += what == NODE_REPLICA_SNAPSHOT_STARTED;
 }
 
 static void member_init(struct cluster *c, uint32_t i)
@@ -141,7 +141,7 @@ static void member_init(struct cluster *c, uint32_t i)
                                      .backend_name = "sim",
                                      .job_slots = 2,
                                      .fatal = on_fatal,
-                                     .replica = on_replica,
+                                     .on_replica_event = on_replica,
                                      .ctx = m};
 }
 
@@ -153,8 +153,8 @@ static void join(struct cluster *c, uint32_t node, uint32_t through, bool witnes
     c->member[node].config.join = c->member[through].peer;
     c->member[node].config.witness = witness;
     c->member[node].config.age = c->member[through].config.age;
-    c->member[node].config.log_segment_bytes = c->member[through].config.log_segment_bytes;
-    c->member[node].config.log_quota_bytes = c->member[through].config.log_quota_bytes;
+    c->member[node].config.wal_segment_bytes = c->member[through].config.wal_segment_bytes;
+    c->member[node].config.wal_quota_bytes = c->member[through].config.wal_quota_bytes;
     cluster_start(c, node);
 }
 
@@ -185,12 +185,12 @@ static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
                                i ? "," : "", i + 1);
     for (uint32_t i = 0; i < nodes; i++) {
         member_init(c, i);
-        c->member[i].config.found = nodes > 1 ? c->found : NULL;
+        c->member[i].config.initial_cluster = nodes > 1 ? c->found : NULL;
         c->member[i].config.groups = groups;
-        c->member[i].config.log_segment_bytes = knobs->log_segment_bytes;
-        c->member[i].config.log_quota_bytes = knobs->log_quota_bytes;
-        c->member[i].config.memory_bytes = knobs->memory_bytes;
-        c->member[i].config.hold_level = knobs->hold_level;
+        c->member[i].config.wal_segment_bytes = knobs->wal_segment_bytes;
+        c->member[i].config.wal_quota_bytes = knobs->wal_quota_bytes;
+        c->member[i].config.memtable_bytes = knobs->memtable_bytes;
+        c->member[i].config.hold_cluster_version = knobs->hold_cluster_version;
         c->member[i].config.age = knobs->age;
         c->member[i].config.replicas = replicas;
         cluster_start(c, i);
@@ -202,20 +202,20 @@ static void found(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t r
 
 void cluster_init(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
-    found(c, nodes, groups, replicas, &(struct node_config){.log_segment_bytes = 1u << 20});
+    found(c, nodes, groups, replicas, &(struct node_config){.wal_segment_bytes = 1u << 20});
 }
 
 void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
     found(c, nodes, groups, replicas,
-          &(struct node_config){.log_segment_bytes = 1u << 20, .hold_level = true});
+          &(struct node_config){.wal_segment_bytes = 1u << 20, .hold_cluster_version = true});
 }
 
 void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age,
                        bool held)
 {
     found(c, nodes, groups, 0,
-          &(struct node_config){.log_segment_bytes = 256u << 10, .hold_level = held, .age = age});
+          &(struct node_config){.wal_segment_bytes = 256u << 10, .hold_cluster_version = held, .age = age});
 }
 
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
@@ -226,9 +226,9 @@ void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint
 void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
 {
     found(c, nodes, groups, replicas,
-          &(struct node_config){.log_segment_bytes = 64u << 10,
-                                .log_quota_bytes = 256u << 10,
-                                .memory_bytes = 32u << 10});
+          &(struct node_config){.wal_segment_bytes = 64u << 10,
+                                .wal_quota_bytes = 256u << 10,
+                                .memtable_bytes = 32u << 10});
 }
 
 void cluster_deinit(struct cluster *c)

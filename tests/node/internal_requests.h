@@ -7,7 +7,7 @@
 #include "redis/protocol/reply_parse.h"
 #include "shard/lock_table.h"
 
-typedef void node_asked(void *ctx, struct outcome got);
+typedef void node_asked(void *ctx, struct parsed_reply got);
 /* call_ask of group 0, txn_run. */
 void asks_ask(struct node *n, const char *name, const struct cmd_args *a, node_asked *done,
               void *ctx);

@@ -1,5 +1,5 @@
 test('read_ahead', executable('test_read_ahead', 'test_read_ahead.c', include_directories: test_inc,
-  dependencies: [node_dep, cmocka], link_args: '-Wl,--wrap=space_pin_range'), suite: 'unit')
+  dependencies: [node_dep, cmocka], link_args: '-Wl,--wrap=layers_pin_range'), suite: 'unit')
 test('job_wire', executable('test_job_wire', 'test_job_wire.c', include_directories: test_inc, dependencies: [node_dep, cmocka]),
   suite: 'unit')
 test('topics', executable('test_topics', 'test_topics.c', include_directories: test_inc, dependencies: [node_dep, cmocka]),
@@ -51,7 +51,7 @@ test('node_db_snapshot', executable('test_db_snapshot', 'test_db_snapshot.c', 'c
 test('node_job', executable('test_job_node', 'test_job.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka]), suite: 'unit', timeout: 180)
 test('node_job_task', executable('test_job_task', 'test_job_task.c', 'cluster.c', planted, include_directories: test_inc,
-  dependencies: [node_dep, sim_world_dep, space_dep, worker_dep, cmocka], link_args: ['-Wl,--wrap=job_send', '-Wl,--wrap=call_group']),
+  dependencies: [node_dep, sim_world_dep, space_dep, worker_dep, cmocka], link_args: ['-Wl,--wrap=job_send', '-Wl,--wrap=router_send']),
   suite: 'unit', timeout: 180, env: {'JOB_WORKER': job_worker.full_path()}, depends: job_worker)
 test('node_job_rows', executable('test_job_rows', 'test_job_rows.c', 'internal_requests.c', 'cluster.c', planted, include_directories: test_inc,
   dependencies: [node_dep, sim_world_dep, space_dep, cmocka],

@@ -6,7 +6,7 @@ static void moves(struct cluster *c, uint32_t node, uint32_t port, const char *f
     struct member *m = &c->member[node];
     cluster_kill(c, node);
     snprintf(m->peer, sizeof m->peer, "10.0.0.%u:%u", node + 1, port);
-    m->config.found = found;
+    m->config.initial_cluster = found;
 }
 
 static void says_who_lives_where(struct cluster *c, uint32_t asked, uint32_t node)
@@ -46,7 +46,7 @@ TEST(a_cluster_whose_nodes_all_moved_finds_itself)
         moves(&c, n, 18000 + n, n ? "10.0.0.1:18000" : "10.0.0.3:18002,10.0.0.1:18000");
     for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
     works(&c);
-    for (uint32_t n = 0; n < 3; n++) c.member[n].config.found = NULL;
+    for (uint32_t n = 0; n < 3; n++) c.member[n].config.initial_cluster = NULL;
     cluster_kill(&c, 0), cluster_kill(&c, 1), cluster_kill(&c, 2);
     for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
     works(&c);

@@ -31,7 +31,7 @@ TEST(a_stranger_is_refused_every_command_of_the_table)
     struct client *k = client_open(&c, 0);
     assert_true(command_children(NULL, try_as_stranger, k) > 200);
     client_say(k, "HELLO 3");
-    assert_true(bytes_begins(client_reply(k, &reply), "-NOAUTH"));
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-NOAUTH"));
     client_says(k, "AUTH sesam\r\nAUTH other sesame\r\nHELLO 3 AUTH default \"\"\r\nPING",
                 WRONGPASS WRONGPASS WRONGPASS NOAUTH);
     client_says(k, "AUTH sesame\r\nDBSIZE\r\nRESET\r\nDBSIZE", "+OK\r\n:0\r\n+RESET\r\n" NOAUTH);
@@ -45,38 +45,38 @@ TEST(a_stranger_is_refused_every_command_of_the_table)
 }
 
 /* Gives the frames in `in` to p. */
-static void hear(struct proof *p, struct bytes in, struct buf *out)
+static void hear(struct peer_auth *p, struct bytes in, struct buf *out)
 {
     struct bytes payload;
     uint8_t type;
     for (size_t size; (size = wire_frame_size(in)); in = bytes_of(in.data + size, in.size - size)) {
         assert_true(wire_open(bytes_of(in.data, size), &type, &payload));
-        proof_step(p, type, payload, out);
+        peer_auth_step(p, type, payload, out);
     }
 }
 
 TEST(a_proof_is_good_for_one_secret_one_connection_and_one_direction)
 {
-    enum { FRAME = WIRE_HEAD + PROOF_SIZE };
+    enum { FRAME = WIRE_HEAD + PEER_AUTH_SIZE };
     struct bytes secret = BYTES("sixteen letters!");
     struct buf dialled = {0}, answered = {0}, other = {0};
-    struct proof a, b, x;
-    proof_begin(&a, secret, true, (uint64_t[4]){1}, &dialled);
-    proof_begin(&b, secret, false, (uint64_t[4]){2}, &answered);
+    struct peer_auth a, b, x;
+    peer_auth_begin(&a, secret, true, (uint64_t[4]){1}, &dialled);
+    peer_auth_begin(&b, secret, false, (uint64_t[4]){2}, &answered);
     for (size_t at = 0; at < 2 * FRAME; at += FRAME) {
         hear(&b, bytes_of(dialled.data + at, FRAME), &answered);
         x = a;
         hear(&a, bytes_of(answered.data + at, FRAME), &dialled);
     }
-    assert_true(a.state == PROOF_DONE && b.state == PROOF_DONE);
+    assert_true(a.state == PEER_AUTH_DONE && b.state == PEER_AUTH_DONE);
     hear(&x, bytes_of(dialled.data + FRAME, FRAME), &other); /* its own response */
-    assert_int_equal(x.state, PROOF_FAILED);
+    assert_int_equal(x.state, PEER_AUTH_FAILED);
     for (uint64_t fresh = 2; fresh <= 3; fresh++) {
         buf_clear(&other);
-        proof_begin(&x, fresh == 2 ? BYTES("sixteen letters?") : secret, false,
+        peer_auth_begin(&x, fresh == 2 ? BYTES("sixteen letters?") : secret, false,
                     (uint64_t[4]){fresh}, &other);
         hear(&x, buf_bytes(&dialled), &other);
-        assert_int_equal(x.state, PROOF_FAILED);
+        assert_int_equal(x.state, PEER_AUTH_FAILED);
         assert_int_equal(other.size, FRAME); /* a challenge, and no response */
     }
     buf_deinit(&dialled), buf_deinit(&answered), buf_deinit(&other);
@@ -122,7 +122,7 @@ static struct buf script_lines;
 static void keep_script_line(void *ctx, enum log_level level, const char *line)
 {
     (void)ctx, (void)level;
-    if (bytes_begins(bytes_str(line), "script")) buf_printf(&script_lines, "%s\n", line);
+    if (bytes_starts_with(bytes_str(line), "script")) buf_printf(&script_lines, "%s\n", line);
 }
 
 static void expect_script_lines(const char *pattern, size_t count)
@@ -178,13 +178,13 @@ TEST(costly_patterns_are_refused_where_they_would_block_the_event_loop)
     client_says(k, "EXISTS a", ":0\r\n");
 
     client_say(k, "FUNCTION LOAD \"#!lua name=%0250d\\nredis.register_function('f', type)\"", 0);
-    assert_true(bytes_begins(client_reply(k, &reply), "$250"));
+    assert_true(bytes_starts_with(client_reply(k, &reply), "$250"));
     client_say(k, "FUNCTION LIST LIBRARYNAME *[%060000d]x", 0), client_expect(k, costly);
 
     client_say(k, "COMMAND LIST FILTERBY PATTERN %0257d", 0);
-    assert_true(bytes_begins(client_reply(k, &reply), "-ERR COMMAND LIST takes"));
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR COMMAND LIST takes"));
     client_say(k, "CONFIG GET %05000d %05000d", 0, 0);
-    assert_true(bytes_begins(client_reply(k, &reply), "-ERR CONFIG GET takes"));
+    assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR CONFIG GET takes"));
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
@@ -217,10 +217,10 @@ TEST(the_scripts_of_one_exec_share_a_time_limit)
     struct client *k = client_open(&c, 0);
     client_says(k, "CONFIG SET lua-time-limit 2", "+OK\r\n");
     for (size_t i = 0; i < 2; i++) {
-        assert_true(bytes_begins(exec_scripts(k, keys[i], 20, 1, &reply), SCRIPTS_TOO_LONG));
+        assert_true(bytes_starts_with(exec_scripts(k, keys[i], 20, 1, &reply), SCRIPTS_TOO_LONG));
         client_says(k, "EXISTS a", ":0\r\n");
-        assert_true(bytes_begins(exec_scripts(k, keys[i], 4, 1, &reply), "*4\r\n"));
-        assert_true(bytes_begins(exec_scripts(k, keys[i], 20, 16000, &reply), "*20\r\n"));
+        assert_true(bytes_starts_with(exec_scripts(k, keys[i], 4, 1, &reply), "*4\r\n"));
+        assert_true(bytes_starts_with(exec_scripts(k, keys[i], 20, 16000, &reply), "*20\r\n"));
         client_says(k, "GETDEL a", "$2\r\n24\r\n");
     }
     client_says(k, "BEGIN", "+OK\r\n"); /* each of its commands is evaluated separately */
@@ -247,7 +247,7 @@ TEST(the_libraries_of_one_restore_share_a_time_limit)
     reply_bulk(&(struct reply){&request, 2}, buf_bytes(&dump));
     client_says(k, "CONFIG SET lua-time-limit 2", "+OK\r\n");
     client_send(k, buf_bytes(&request));
-    assert_true(bytes_begins(client_reply(k, &dump), SCRIPTS_TOO_LONG));
+    assert_true(bytes_starts_with(client_reply(k, &dump), SCRIPTS_TOO_LONG));
     client_says(k, "FUNCTION LIST\r\nCONFIG SET lua-time-limit 200", "*0\r\n+OK\r\n");
     client_send(k, buf_bytes(&request));
     client_expect(k, "+OK\r\n");

@@ -9,7 +9,7 @@
 struct end {
     struct io io;
     struct io_conn conn;
-    struct bulk bulk;
+    struct chunker bulk;
 };
 
 static void dirty(struct io *io, struct io_conn *c)
@@ -22,12 +22,12 @@ static void end_init(struct end *e)
     static const struct io_ops ops = {.conn_dirty = dirty};
     *e = (struct end){.io.ops = &ops};
     e->conn.io = &e->io;
-    bulk_init(&e->bulk);
+    chunker_init(&e->bulk);
 }
 
 static void end_deinit(struct end *e)
 {
-    bulk_reset(&e->bulk);
+    chunker_reset(&e->bulk);
     buf_deinit(&e->conn.out);
 }
 
@@ -47,11 +47,11 @@ static struct buf frame_of(uint8_t number, size_t size)
 static void put(struct end *e, uint64_t order, uint8_t number, size_t size)
 {
     struct buf b = frame_of(number, size);
-    bulk_put(&e->bulk, order, &b, NULL, 0);
+    chunker_send(&e->bulk, order, &b, NULL, 0);
 }
 
 /* Takes what is in the out-buffer, in bites of random sizes; notes whole frames' numbers. */
-static void arrive(struct end *from, struct bulk *to, struct prng *r, struct buf *numbers)
+static void arrive(struct end *from, struct chunker *to, struct prng *r, struct buf *numbers)
 {
     struct buf held = {0};
     size_t at = 0;
@@ -61,17 +61,17 @@ static void arrive(struct end *from, struct bulk *to, struct prng *r, struct buf
         at += bite < left ? bite : left;
         size_t done = 0, size;
         struct bytes frame, payload;
-        struct value *whole;
+        struct shared_buf *whole;
         uint8_t type;
         while (
             done < held.size &&
-            (size = bulk_take(to, bytes_of(held.data + done, held.size - done), &frame, &whole))) {
+            (size = chunker_receive(to, bytes_of(held.data + done, held.size - done), &frame, &whole))) {
             assert_int_not_equal(size, SIZE_MAX);
             done += size;
             if (!frame.size) continue;
             assert_true(wire_open(frame, &type, &payload));
             buf_u8(numbers, payload.data[0]);
-            value_release(whole);
+            shared_buf_release(whole);
         }
         buf_drop_front(&held, done);
         if (at == from->conn.out.size && done == 0) break;
@@ -84,21 +84,21 @@ static void arrive(struct end *from, struct bulk *to, struct prng *r, struct buf
 TEST(small_frames_pass_a_large_one_but_for_those_of_its_order)
 {
     struct end from;
-    struct bulk to;
+    struct chunker to;
     struct buf numbers = {0};
     struct prng r;
     prng_init(&r, 3);
     end_init(&from);
-    bulk_init(&to);
+    chunker_init(&to);
     put(&from, 7, 1, 3u << 20);
     put(&from, 7, 2, 10);       /* of its order: behind it */
     put(&from, 8, 3, 2u << 20); /* of another: the next that is large */
     put(&from, 7, 4, 1u << 20); /* after that, for they take turns */
-    assert_true(bulk_has(&from.bulk, 7) && !bulk_has(&from.bulk, 9));
-    for (uint8_t i = 0; from.bulk.waiting; i++) {
+    assert_true(chunker_has_queued(&from.bulk, 7) && !chunker_has_queued(&from.bulk, 9));
+    for (uint8_t i = 0; from.bulk.queued_bytes; i++) {
         struct buf small = frame_of((uint8_t)(100 + i), 20);
-        bulk_move(&from.bulk, &from.conn);
-        assert_true(from.conn.out.size < BULK_AHEAD + 2 * BULK_FROM); /* no more is ever ahead */
+        chunker_flush(&from.bulk, &from.conn);
+        assert_true(from.conn.out.size < CHUNKER_BACKLOG_MAX + 2 * WIRE_CHUNK_BYTES); /* no more is ever ahead */
         buf_append_bytes(&from.conn.out, buf_bytes(&small));
         buf_deinit(&small);
         arrive(&from, &to, &r, &numbers);
@@ -108,72 +108,72 @@ TEST(small_frames_pass_a_large_one_but_for_those_of_its_order)
     for (size_t i = 0, count = 0; i < numbers.size; i++)
         if (numbers.data[i] < 100) large[count++] = numbers.data[i];
     assert_memory_equal(large, ((uint8_t[]){1, 2, 3, 4}), 4);
-    assert_false(bulk_has(&from.bulk, 7));
+    assert_false(chunker_has_queued(&from.bulk, 7));
     buf_deinit(&numbers);
-    bulk_reset(&to);
+    chunker_reset(&to);
     end_deinit(&from);
 }
 
 TEST(values_are_lent_and_not_copied_before_their_turn)
 {
     struct end from;
-    struct bulk to;
+    struct chunker to;
     struct buf head = {0}, text = frame_of(1, 300000);
     struct buf numbers = {0};
     struct prng r;
     prng_init(&r, 4);
     end_init(&from);
-    bulk_init(&to);
-    struct value *a = value_new(bytes_of(text.data + 40, 100000)),
-                 *b = value_new(bytes_of(text.data + 100040, text.size - 100040));
+    chunker_init(&to);
+    struct shared_buf *a = shared_buf_copy(bytes_of(text.data + 40, 100000)),
+                 *b = shared_buf_copy(bytes_of(text.data + 100040, text.size - 100040));
     buf_append(&head, text.data, 40);
-    bulk_put(&from.bulk, 1, &head, (struct value *[]){a, NULL, b}, 3);
+    chunker_send(&from.bulk, 1, &head, (struct shared_buf *[]){a, NULL, b}, 3);
     assert_int_equal(a->refs, 2);
-    value_release(a), value_release(b);
-    while (from.bulk.waiting) {
-        bulk_move(&from.bulk, &from.conn);
+    shared_buf_release(a), shared_buf_release(b);
+    while (from.bulk.queued_bytes) {
+        chunker_flush(&from.bulk, &from.conn);
         arrive(&from, &to, &r, &numbers);
     }
     assert_int_equal(numbers.size, 1);
     buf_deinit(&text), buf_deinit(&numbers);
-    bulk_reset(&to);
+    chunker_reset(&to);
     end_deinit(&from);
 }
 
 TEST(what_was_under_way_on_a_broken_connection_is_forgotten)
 {
     struct end from;
-    struct bulk to;
+    struct chunker to;
     struct bytes frame;
-    struct value *whole;
+    struct shared_buf *whole;
     end_init(&from);
-    bulk_init(&to);
+    chunker_init(&to);
     put(&from, 7, 1, 1u << 20);
-    bulk_move(&from.bulk, &from.conn);
+    chunker_flush(&from.bulk, &from.conn);
     struct bytes first = buf_bytes(&from.conn.out);
     for (size_t n; first.size; first = bytes_of(first.data + n, first.size - n)) {
-        n = bulk_take(&to, first, &frame, &whole);
+        n = chunker_receive(&to, first, &frame, &whole);
         assert_true(n && n != SIZE_MAX && !frame.size);
     }
     buf_clear(&from.conn.out);
-    bulk_reset(&to);
-    assert_null(to.coming);
-    bulk_move(&from.bulk, &from.conn); /* its sender did not notice: the rest makes no frame */
-    assert_int_equal(bulk_take(&to, buf_bytes(&from.conn.out), &frame, &whole), SIZE_MAX);
-    bulk_reset(&from.bulk);
-    assert_true(!from.bulk.waiting && !bulk_has(&from.bulk, 7));
+    chunker_reset(&to);
+    assert_null(to.incoming);
+    chunker_flush(&from.bulk, &from.conn); /* its sender did not notice: the rest makes no frame */
+    assert_int_equal(chunker_receive(&to, buf_bytes(&from.conn.out), &frame, &whole), SIZE_MAX);
+    chunker_reset(&from.bulk);
+    assert_true(!from.bulk.queued_bytes && !chunker_has_queued(&from.bulk, 7));
     end_deinit(&from);
 }
 
-static size_t take_piece(struct bulk *to, uint32_t total, uint32_t at, uint32_t size)
+static size_t take_piece(struct chunker *to, uint32_t total, uint32_t at, uint32_t size)
 {
     struct buf b = {0};
     struct bytes frame;
-    struct value *whole;
-    wire_put_piece(&b, total, at, size);
+    struct shared_buf *whole;
+    wire_put_chunk(&b, total, at, size);
     memset(buf_reserve(&b, size + 1), 7, size);
     b.size += size;
-    size_t taken = bulk_take(to, buf_bytes(&b), &frame, &whole);
+    size_t taken = chunker_receive(to, buf_bytes(&b), &frame, &whole);
     assert_false(frame.size);
     buf_deinit(&b);
     return taken;
@@ -181,7 +181,7 @@ static size_t take_piece(struct bulk *to, uint32_t total, uint32_t at, uint32_t 
 
 TEST(pieces_that_no_honest_peer_sends_are_refused)
 {
-    const uint32_t mib = 1u << 20, most = BULK_FROM;
+    const uint32_t mib = 1u << 20, most = WIRE_CHUNK_BYTES;
     const uint32_t bad[][3] = {
         {mib, 0, most},        /* another one begins */
         {mib, 2 * most, most}, /* a gap */
@@ -195,18 +195,18 @@ TEST(pieces_that_no_honest_peer_sends_are_refused)
         {100, 0, 100},                             /* smaller than what comes in pieces */
         {mib, most, most},                         /* not from its beginning */
     };
-    struct bulk to;
+    struct chunker to;
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        bulk_init(&to);
-        assert_int_equal(take_piece(&to, mib, 0, most), WIRE_HEAD + WIRE_PIECE_HEAD + most);
+        chunker_init(&to);
+        assert_int_equal(take_piece(&to, mib, 0, most), WIRE_HEAD + WIRE_CHUNK_HEAD + most);
         assert_int_equal(take_piece(&to, bad[i][0], bad[i][1], bad[i][2]), SIZE_MAX);
-        bulk_reset(&to);
+        chunker_reset(&to);
     }
     for (size_t i = 0; i < sizeof first / sizeof *first; i++) {
-        bulk_init(&to);
+        chunker_init(&to);
         assert_int_equal(take_piece(&to, first[i][0], first[i][1], first[i][2]), SIZE_MAX);
-        assert_null(to.coming);
-        bulk_reset(&to);
+        assert_null(to.incoming);
+        chunker_reset(&to);
     }
 }
 

@@ -254,7 +254,7 @@ TEST(each_request_has_one_reply_however_it_is_sent)
     uint32_t tried = 0;
     cluster_init(&c, 3, 4, 0);
     struct client *k = client_open(&c, 0);
-    for (size_t t = 0; t < COMMAND_ROWS; t++)
+    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++)
         for (size_t i = 0; i < *command_table[t].count; i++) {
             if (is_apart(&command_table[t].row[i])) continue;
             try_ways(k, &command_table[t].row[i]);
@@ -377,7 +377,7 @@ TEST(config_set_changes_all_or_nothing)
     client_says(k, "CONFIG SET timeout 70 save 1", "+OK\r\n");
     for (int i = 0; i < 3; i++) {
         client_say(k, "CONFIG SET timeout 80 save 2 %s", wrong[i]);
-        assert_true(bytes_begins(client_reply(k, &reply), "-ERR"));
+        assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR"));
         client_says(k, "CONFIG GET timeout save",
                     "*4\r\n$7\r\ntimeout\r\n$2\r\n70\r\n$4\r\nsave\r\n$1\r\n1\r\n");
     }

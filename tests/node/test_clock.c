@@ -13,10 +13,10 @@ TEST(a_jump_counts_once_it_has_lasted)
     assert_int_equal(clock_read(&c, 1500, 500600), 500600); /* set right by a little */
     assert_int_equal(clock_read(&c, 2000, 500000 + HOUR_MS), 501100);
     assert_int_equal(clock_read(&c, 3000, 502000), 502000); /* and back */
-    for (int64_t t = 0; t < CLOCK_LASTS_MS; t += 100)
+    for (int64_t t = 0; t < CLOCK_JUMP_CONFIRM_MS; t += 100)
         assert_int_equal(clock_read(&c, 4000 + t, 503000 + t - HOUR_MS), 503000 + t);
-    int64_t wrong = 503000 + CLOCK_LASTS_MS - HOUR_MS;
-    assert_int_equal(clock_read(&c, 4000 + CLOCK_LASTS_MS, wrong), wrong);
+    int64_t wrong = 503000 + CLOCK_JUMP_CONFIRM_MS - HOUR_MS;
+    assert_int_equal(clock_read(&c, 4000 + CLOCK_JUMP_CONFIRM_MS, wrong), wrong);
 }
 
 TEST(a_majority_bounds_a_clock_on_either_side)
@@ -26,17 +26,17 @@ TEST(a_majority_bounds_a_clock_on_either_side)
     for (int sign = -1; sign <= 1; sign += 2) {
         clock_init(&c, 0, sign * HOUR_MS);
         offset[0] = 100, offset[1] = 200;
-        clock_compare(&c, offset, 2);
+        clock_update_median(&c, offset, 2);
         int64_t between = sign > 0 ? 200 : 100;
         assert_int_equal(clock_read(&c, 50, 50 + sign * HOUR_MS),
-                         50 + between + sign * CLOCK_APART_MS);
+                         50 + between + sign * CLOCK_SKEW_MAX_MS);
     }
     offset[0] = 100; /* of two, the earlier one */
-    clock_compare(&c, offset, 1);
-    assert_int_equal(clock_read(&c, 50, 50 + HOUR_MS), 50 + 100 + CLOCK_APART_MS);
+    clock_update_median(&c, offset, 1);
+    assert_int_equal(clock_read(&c, 50, 50 + HOUR_MS), 50 + 100 + CLOCK_SKEW_MAX_MS);
     clock_init(&c, 0, 0);
     offset[0] = HOUR_MS;
-    clock_compare(&c, offset, 1);
+    clock_update_median(&c, offset, 1);
     assert_int_equal(clock_read(&c, 50, 50), 50);
 }
 
@@ -87,7 +87,7 @@ TEST(a_clock_that_stays_wrong_decides_nothing_alone)
         client_says(k, "IDEMPOTENT once INCR n", ":1\r\n");
         set_keys(k, 0);
         world_wall_jump(c.w, 0, sign * 28 * HOUR_MS);
-        cluster_run(&c, CLOCK_LASTS_MS + 5000);
+        cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 5000);
         set_keys(k, 20);
         keys_are_there(k, 40);
         cluster_kill(&c, 0);

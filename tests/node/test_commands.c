@@ -99,7 +99,7 @@ static bool step(struct fuzz *f)
 static void offload_early(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->nodes; i++) {
-        c->member[i].config.read_ns = c->member[i].config.write_ns = 3000;
+        c->member[i].config.inline_read_ns = c->member[i].config.inline_write_ns = 3000;
         cluster_kill(c, i);
         cluster_start(c, i);
     }

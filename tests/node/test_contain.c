@@ -46,7 +46,7 @@ static void rig_start(struct rig *r, const char *faulty, bool offload)
     for (uint32_t n = 0; n < 3; n++) {
         cluster_kill(&r->c, n);
         r->c.member[n].config.containment = &r->containment;
-        r->c.member[n].config.read_ns = r->c.member[n].config.write_ns = offload;
+        r->c.member[n].config.inline_read_ns = r->c.member[n].config.inline_write_ns = offload;
         cluster_start(&r->c, n);
     }
     cluster_settle(&r->c);

@@ -53,7 +53,7 @@ static void expect_new_node(struct cluster *c, uint32_t node, uint16_t id)
     assert_int_equal(node_id(c->member[node].node), id);
     cluster_settle(c);
     assert_true(node_ring_row(c->member[node].node, RING_ROW_NODE, node + 1, &row));
-    assert_int_equal(row.node.state, RING_NODE_GONE);
+    assert_int_equal(row.node.state, RING_NODE_DEAD);
 }
 
 TEST(a_disk_that_was_set_back_to_a_copy_is_refused_and_an_empty_one_takes_its_place)
@@ -159,12 +159,12 @@ TEST(when_all_disks_were_set_back_the_operator_says_so)
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
     for (uint32_t i = 0; i < 3; i++) {
         cluster_put_back(&c, i);
-        c.member[i].config.restored = true;
+        c.member[i].config.restored_from_backup = true;
         cluster_start(&c, i);
     }
     cluster_settle(&c);
     expect_all(&c, 0, "old");
-    for (uint32_t i = 0; i < 3; i++) c.member[i].config.restored = false;
+    for (uint32_t i = 0; i < 3; i++) c.member[i].config.restored_from_backup = false;
     for (uint32_t i = 0; i < 3; i++) restart(&c, i);
     expect_all(&c, 2, "old");
     cluster_deinit(&c);
@@ -175,7 +175,7 @@ TEST(when_all_disks_were_set_back_the_operator_says_so)
 TEST(a_lone_survivor_goes_on_when_the_operator_says_so)
 {
     struct cluster c;
-    struct node_survivor *list;
+    struct node_surviving_replica *list;
     uint32_t count;
     char error[200];
     cluster_init_small(&c, 3, 4, 3);
@@ -186,11 +186,11 @@ TEST(a_lone_survivor_goes_on_when_the_operator_says_so)
     world_boot(c.w, 1);
     world_enter(c.w, 1);
     struct io *io = world_io(c.w, 1);
-    assert_true(node_survivors(io, e, &list, &count, error, sizeof error));
+    assert_true(node_surviving_replicas(io, e, &list, &count, error, sizeof error));
     assert_int_equal(count, 4);
     for (uint32_t i = 0; i < count; i++) {
         assert_true(list[i].last > 0 && list[i].config.count == 3);
-        assert_int_equal(node_recover(io, e, &list[i], 1234567), 0);
+        assert_int_equal(node_unsafe_recover(io, e, &list[i], 1234567), 0);
     }
     mem_free(list);
     world_leave(c.w, 1);

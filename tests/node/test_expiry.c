@@ -46,7 +46,7 @@ static void say_each(struct client *k, const char *line, int count)
 static struct client *restart(struct cluster *c, size_t memory_bytes, uint32_t miss_ppm)
 {
     cluster_kill(c, 0);
-    c->member[0].config.memory_bytes = memory_bytes;
+    c->member[0].config.memtable_bytes = memory_bytes;
     cluster_start(c, 0);
     engine_mem_set_miss(c->member[0].engine, miss_ppm, 1);
     cluster_settle(c);

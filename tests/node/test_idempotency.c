@@ -368,7 +368,7 @@ TEST(answers_go_by_themselves_after_a_day)
     cluster_init(&c, 3, 4, 3);
     ask_all(&c, 0);
     for (uint32_t n = 0; n < 3; n++) world_wall_jump(c.w, n, 24 * 3600 * 1000 + 1000);
-    cluster_run(&c, CLOCK_LASTS_MS + 1000);
+    cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 1000);
     struct client *k = client_open(&c, 0);
     client_says(k, "IDEMPOTENT t1 INCR a", ":7\r\n");
     cluster_deinit(&c);

@@ -33,15 +33,15 @@ static struct identity sample(void)
                           .incarnation = 5,
                           .groups = 16,
                           .replicas = 3,
-                          .founded = true,
+                          .bootstrapped = true,
                           .node_count = 3};
     for (int i = 1; i <= 3; i++) {
         snprintf(id.address[i], sizeof id.address[i], "10.0.0.%d:17000", i);
         id.disks[i] = (uint64_t)i * 1000;
-        id.known[i] = (struct life){(uint64_t)i, (uint64_t)i * 77};
+        id.known[i] = (struct incarnation){(uint64_t)i, (uint64_t)i * 77};
     }
-    identity_live(&id, 4);
-    id.past = true;
+    identity_new_incarnation(&id, 4);
+    id.rolled_back = true;
     memcpy(id.join, "a:1,b:2", 8);
     return id;
 }
@@ -55,10 +55,10 @@ static void same(const struct identity *a, const struct identity *b)
     assert_int_equal(a->incarnation, b->incarnation);
     assert_int_equal(a->groups, b->groups);
     assert_int_equal(a->replicas, b->replicas);
-    assert_int_equal(a->founded, b->founded);
+    assert_int_equal(a->bootstrapped, b->bootstrapped);
     assert_int_equal(a->node_count, b->node_count);
-    assert_int_equal(a->past, b->past);
-    assert_memory_equal(a->lives.id, b->lives.id, sizeof a->lives.id);
+    assert_int_equal(a->rolled_back, b->rolled_back);
+    assert_memory_equal(a->history.id, b->history.id, sizeof a->history.id);
     assert_memory_equal(a->known, b->known, sizeof a->known);
     assert_string_equal(a->join, b->join);
     for (int i = 1; i <= a->node_count; i++) {
@@ -73,10 +73,10 @@ static void spoil(struct rig *r, uint64_t copy, size_t at, size_t size)
     struct io_file *f;
     uint8_t block[IO_BLOCK];
     assert_int_equal(io_file_open(r->io, "identity", 4 * IO_BLOCK, &f), 0);
-    assert_int_equal(io_file_read_now(r->io, f, block, IO_BLOCK, copy * IO_BLOCK), IO_BLOCK);
+    assert_int_equal(io_file_read_blocking(r->io, f, block, IO_BLOCK, copy * IO_BLOCK), IO_BLOCK);
     for (size_t i = 0; i < size; i++) block[at + i] ^= 0x5a;
     if (!size) memset(block, 0, sizeof block);
-    assert_int_equal(io_file_write_now(r->io, f, block, IO_BLOCK, copy * IO_BLOCK), 0);
+    assert_int_equal(io_file_write_blocking(r->io, f, block, IO_BLOCK, copy * IO_BLOCK), 0);
     io_file_close(r->io, f);
 }
 
@@ -98,7 +98,7 @@ TEST(what_is_saved_is_loaded)
     assert_int_equal(id.sequence, 1);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&id, &back);
-    id.founded = false;
+    id.bootstrapped = false;
     id.incarnation++;
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
@@ -114,11 +114,11 @@ TEST(a_node_that_is_to_join_as_a_witness_stays_one)
     rig_init(&r);
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
-    assert_true(back.witness && !back.founded);
-    id.node = 3, id.cluster = 7, id.founded = true;
+    assert_true(back.witness && !back.bootstrapped);
+    id.node = 3, id.cluster = 7, id.bootstrapped = true;
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
-    assert_true(back.witness && back.founded);
+    assert_true(back.witness && back.bootstrapped);
     rig_deinit(&r);
 }
 
@@ -127,10 +127,10 @@ TEST(the_largest_identity_fits)
     struct rig r;
     struct identity id = sample(), back;
     rig_init(&r);
-    id.node_count = NODE_FOUND_MAX;
+    id.node_count = NODE_INITIAL_NODES_MAX;
     id.replicas = 7;
-    for (int i = 1; i <= NODE_FOUND_MAX; i++) memset(id.address[i], 'h', sizeof id.address[i] - 1);
-    for (int i = 1; i <= NODE_NODES_MAX; i++) id.known[i] = (struct life){1, 2};
+    for (int i = 1; i <= NODE_INITIAL_NODES_MAX; i++) memset(id.address[i], 'h', sizeof id.address[i] - 1);
+    for (int i = 1; i <= NODE_NODES_MAX; i++) id.known[i] = (struct incarnation){1, 2};
     memset(id.join, 'j', sizeof id.join - 1);
     assert_int_equal(identity_save(r.io, &id), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
@@ -170,13 +170,13 @@ TEST(the_newest_sound_copy_counts)
     struct io_file *f;
     uint8_t block[IO_BLOCK];
     assert_int_equal(io_file_open(r.io, "identity", 4 * IO_BLOCK, &f), 0);
-    assert_int_equal(io_file_read_now(r.io, f, block, IO_BLOCK, 0), IO_BLOCK);
+    assert_int_equal(io_file_read_blocking(r.io, f, block, IO_BLOCK, 0), IO_BLOCK);
     id.incarnation++;
     assert_int_equal(identity_save(r.io, &id), 0);
     /* As a crash leaves it that came after the first two copies: the others are of the save before.
      */
     for (uint64_t copy = 2; copy < 4; copy++)
-        assert_int_equal(io_file_write_now(r.io, f, block, IO_BLOCK, copy * IO_BLOCK), 0);
+        assert_int_equal(io_file_write_blocking(r.io, f, block, IO_BLOCK, copy * IO_BLOCK), 0);
     assert_int_equal(identity_load(r.io, &back), IDENTITY_FOUND);
     same(&id, &back);
     spoil(&r, 0, 40, 1);
@@ -230,7 +230,7 @@ struct past_disk {
 struct past_world {
     struct past_disk disk, copy;
     bool copied, up, met;
-    struct life known;
+    struct incarnation known;
     uint32_t heard;
     uint64_t random;
 };
@@ -243,11 +243,11 @@ static void past_act(const struct past_world *from, int act, int depth)
 {
     struct past_world w = *from;
     struct identity *id = &w.disk.id;
-    enum identity_word word;
+    enum identity_verdict word;
     switch (act) {
     case 0:
         if (w.up) return;
-        identity_live(id, w.random += 2);
+        identity_new_incarnation(id, w.random += 2);
         w.up = true;
         break;
     case 1:
@@ -256,12 +256,12 @@ static void past_act(const struct past_world *from, int act, int depth)
         break;
     case 2:
         if (!w.up || w.met) return;
-        word = identity_judge(w.known, id->incarnation, id->lives.id);
-        if (word != IDENTITY_PAST && w.heard > w.disk.said)
+        word = identity_compare(w.known, id->incarnation, id->history.id);
+        if (word != IDENTITY_ROLLED_BACK && w.heard > w.disk.said)
             fail_msg("%u words were heard, and who is let in knows of %u", w.heard, w.disk.said);
-        if (word == IDENTITY_PAST && !w.disk.was_put_back) fail_msg("refused without a cause");
-        if (word == IDENTITY_PAST) return;
-        w.known = (struct life){id->incarnation, id->lives.id[0]};
+        if (word == IDENTITY_ROLLED_BACK && !w.disk.was_put_back) fail_msg("refused without a cause");
+        if (word == IDENTITY_ROLLED_BACK) return;
+        w.known = (struct incarnation){id->incarnation, id->history.id[0]};
         w.met = true;
         break;
     case 3:
@@ -297,14 +297,14 @@ TEST(whoever_has_forgotten_a_word_is_not_let_in)
 TEST(who_was_away_for_very_long_is_told_by_numbers)
 {
     struct identity id = {0};
-    identity_live(&id, 1);
-    struct life known = {id.incarnation, id.lives.id[0]};
-    for (uint64_t i = 0; i < 3 * IDENTITY_LIVES; i++) {
-        identity_live(&id, i);
-        assert_int_equal(identity_judge(known, id.incarnation, id.lives.id), IDENTITY_LATER);
+    identity_new_incarnation(&id, 1);
+    struct incarnation known = {id.incarnation, id.history.id[0]};
+    for (uint64_t i = 0; i < 3 * IDENTITY_INCARNATIONS; i++) {
+        identity_new_incarnation(&id, i);
+        assert_int_equal(identity_compare(known, id.incarnation, id.history.id), IDENTITY_LATER);
     }
     known.number = id.incarnation + 1;
-    assert_int_equal(identity_judge(known, id.incarnation, id.lives.id), IDENTITY_PAST);
+    assert_int_equal(identity_compare(known, id.incarnation, id.history.id), IDENTITY_ROLLED_BACK);
 }
 
 TEST_MAIN

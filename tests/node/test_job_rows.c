@@ -28,19 +28,19 @@ struct heard {
     uint32_t times;
 };
 
-static void answered(void *ctx, struct outcome got)
+static void answered(void *ctx, struct parsed_reply got)
 {
     struct heard *a = ctx;
     struct reply out = {&a->text, 2};
     switch (got.type) {
-    case OUTCOME_ERROR: reply_error_bytes(&out, got.bytes); break;
-    case OUTCOME_NIL: reply_nil(&out); break;
-    case OUTCOME_NUMBER: reply_i64(&out, got.number); break;
-    case OUTCOME_STRING: reply_bulk(&out, got.bytes); break;
-    case OUTCOME_ARRAY:
+    case REPLY_TYPE_ERROR: reply_error_bytes(&out, got.bytes); break;
+    case REPLY_TYPE_NIL: reply_nil(&out); break;
+    case REPLY_TYPE_INTEGER: reply_i64(&out, got.number); break;
+    case REPLY_TYPE_STRING: reply_bulk(&out, got.bytes); break;
+    case REPLY_TYPE_ARRAY:
         reply_array(&out, (size_t)got.number), buf_append_bytes(&a->text, got.bytes);
         break;
-    case OUTCOME_OTHER: reply_ok(&out);
+    case REPLY_TYPE_OTHER: reply_ok(&out);
     }
     a->times++;
 }
@@ -194,7 +194,7 @@ static void ask_lock(struct cluster *c, uint32_t node, uint64_t job, struct txn_
     put_number(&publish, job);
     for (int i = 0; i < 3; i++) put(&publish, BYTES(""));
     struct cmd_args args = {publish.v, publish.count};
-    assert_true(txn_row(command_named("synod|job-publish"), &args, &row));
+    assert_true(txn_row_key(command_named("synod|job-publish"), &args, &row));
     locks_put_item(&items, LOCK_RECORD, buf_bytes(&row));
     txn_put_id(&text, id);
     put(&lock, buf_bytes(&text));

@@ -51,8 +51,8 @@ static struct {
 
 bool __real_job_send(struct node *n, uint16_t to, const struct job_msg *m);
 bool __wrap_job_send(struct node *n, uint16_t to, const struct job_msg *m);
-void __real_call_group(struct node *n, uint32_t group, const struct call *q);
-void __wrap_call_group(struct node *n, uint32_t group, const struct call *q);
+void __real_router_send(struct node *n, uint32_t group, const struct router_command *q);
+void __wrap_router_send(struct node *n, uint32_t group, const struct router_command *q);
 
 static void repeat_piece(struct node *n, uint16_t to, const struct job_msg *m)
 {
@@ -113,21 +113,21 @@ static void stage(const struct bytes *arg)
     rig.stage[rig.stages++] = s;
 }
 
-void __wrap_call_group(struct node *n, uint32_t group, const struct call *q)
+void __wrap_router_send(struct node *n, uint32_t group, const struct router_command *q)
 {
     if (strcmp(q->name, "synod|job") != 0) {
-        __real_call_group(n, group, q);
+        __real_router_send(n, group, q);
         return;
     }
     assert_int_equal(group, 0);
     assert_int_equal(q->count, 7);
     EXPECT_BYTES(q->arg[0], "STAGE");
     if (!rig.answer) {
-        q->done(q->ctx, outcome_of((struct bytes){0}));
+        q->done(q->ctx, reply_parse((struct bytes){0}));
         return;
     }
     if (strcmp(rig.answer, ":1\r\n") == 0) stage(q->arg);
-    q->done(q->ctx, outcome_of(bytes_str(rig.answer)));
+    q->done(q->ctx, reply_parse(bytes_str(rig.answer)));
 }
 
 /* ---- the owner ---- */
@@ -164,7 +164,7 @@ static void snapshot(struct owner *o, struct cluster_client *k)
     struct bytes r = client_reply(k, &reply);
     const char *id = strstr((const char *)r.data, "$16\r\n");
     assert_non_null(id);
-    assert_true(cut_name_get(bytes_of(id + 5, 16), &o->snapshot));
+    assert_true(db_snapshot_name_get(bytes_of(id + 5, 16), &o->snapshot));
     buf_deinit(&reply);
     cluster_run(&o->c, 500);
 }
@@ -202,7 +202,7 @@ static void say(struct owner *o, uint16_t node, struct job_msg m)
     if (!m.job) m.job = JOB;
     if (!m.epoch) m.epoch = o->epoch;
     world_enter(o->c.w, node - 1u);
-    node_begin(node_of(o, node));
+    node_begin_event(node_of(o, node));
     tasks_on_message(node_of(o, node), OWNER, &m);
     world_leave(o->c.w, node - 1u);
 }
@@ -246,7 +246,7 @@ static struct heard *heard(uint32_t task, uint32_t number)
 static void await(struct owner *o, uint32_t task, uint32_t number, uint8_t status)
 {
     struct heard *h = heard(task, number);
-    for (int i = 0; i < 400 && (!h->reports || h->status == JOB_REPORT_RUNS); i++)
+    for (int i = 0; i < 400 && (!h->reports || h->status == JOB_REPORT_RUNNING); i++)
         cluster_run(&o->c, 100);
     if (h->status != status || !h->reports)
         fail_msg("task %u: status %u (%u reports): %s", task, h->status, h->reports, h->text);
@@ -265,7 +265,7 @@ static double staged_sum(uint32_t *pairs)
     *pairs = 0;
     for (uint32_t i = 0; i < rig.stages; i++) {
         struct reader r = reader_of(buf_bytes(&rig.stage[i].pairs));
-        while (reader_left(&r)) {
+        while (reader_remaining(&r)) {
             struct task_value v;
             (void)reader_blob(&r);
             assert_true(task_value_get(reader_blob(&r), &v));
@@ -323,7 +323,7 @@ static void say_of(struct owner *o, uint16_t node, uint8_t type, uint32_t task, 
 
 static uint32_t attempts(struct owner *o, uint16_t node)
 {
-    return node_of(o, node)->tasks->known;
+    return node_of(o, node)->tasks->attempt_count;
 }
 
 TEST(a_report_comes_again_until_it_is_known_and_start_makes_an_attempt_once)
@@ -339,7 +339,7 @@ TEST(a_report_comes_again_until_it_is_known_and_start_makes_an_attempt_once)
     assert_int_equal(attempts(&o, 1), 1);
     cluster_run(&o.c, 3500);
     assert_true(heard(0, 1)->reports >= before + 4);
-    say_of(&o, 1, JOB_MSG_KNOWN, 0, 1);
+    say_of(&o, 1, JOB_MSG_ACK, 0, 1);
     before = heard(0, 1)->reports;
     cluster_run(&o.c, 3000);
     assert_int_equal(heard(0, 1)->reports, before);
@@ -348,7 +348,7 @@ TEST(a_report_comes_again_until_it_is_known_and_start_makes_an_attempt_once)
     start_reduce(&o, 1, 0, 1);
     await(&o, 2, 1, JOB_REPORT_DONE);
     uint32_t stages = rig.stages;
-    say_of(&o, 1, JOB_MSG_KNOWN, 2, 1);
+    say_of(&o, 1, JOB_MSG_ACK, 2, 1);
     assert_int_equal(attempts(&o, 1), 1);
     start_reduce(&o, 1, 0, 1); /* a late one */
     cluster_run(&o.c, 3000);
@@ -366,7 +366,7 @@ TEST(pieces_that_are_lost_are_fetched_again_until_a_node_is_given_up)
     rig.loses_pieces = true;
     start_reduce(&o, 1, 0, 1);
     cluster_run(&o.c, 7000);
-    assert_int_equal(heard(2, 1)->status, JOB_REPORT_RUNS);
+    assert_int_equal(heard(2, 1)->status, JOB_REPORT_RUNNING);
     assert_true(rig.fetches >= 3);
     rig.loses_pieces = false;
     await(&o, 2, 1, JOB_REPORT_DONE);
@@ -468,7 +468,7 @@ TEST(killed_attempts_end_whatever_they_are_at_and_do_not_come_back)
     for (uint32_t i = 0; i < 6; i++) assert_int_equal(heard(i, 1)->reports, 0);
     assert_int_equal(attempts(&o, 1), 0);
     assert_int_equal(load_of(&o, 1).running + load_of(&o, 1).waiting, 0);
-    assert_true(list_empty(&node_of(&o, 1)->tasks->gone));
+    assert_true(list_empty(&node_of(&o, 1)->tasks->detached));
     struct job_msg m = start_of(&o, 0, 2);
     m.maps = 8;
     say(&o, 1, m); /* its slots are free */
@@ -520,14 +520,14 @@ TEST(staging_goes_on_until_group_0_answers_and_a_fenced_attempt_is_silent)
     rig.answer = "-TRYAGAIN later\r\n";
     start_reduce(&o, 1, 0, 1);
     cluster_run(&o.c, 4000);
-    assert_int_equal(heard(2, 1)->status, JOB_REPORT_RUNS);
+    assert_int_equal(heard(2, 1)->status, JOB_REPORT_RUNNING);
     rig.answer = ":1\r\n";
     await(&o, 2, 1, JOB_REPORT_DONE);
     rig.answer = ":0\r\n";
     start_reduce(&o, 1, 1, 1);
     cluster_run(&o.c, 4000);
     assert_int_equal(attempts(&o, 1), 2); /* the map, and the first reduce */
-    assert_true(heard(3, 1)->reports && heard(3, 1)->status == JOB_REPORT_RUNS);
+    assert_true(heard(3, 1)->reports && heard(3, 1)->status == JOB_REPORT_RUNNING);
     owner_deinit(&o);
 }
 
@@ -662,24 +662,24 @@ TEST(attempts_in_processes_of_their_own_give_the_same_and_are_killed_in_endless_
     assert_non_null(getenv("JOB_WORKER"));
     owner_init(&o, KEYS);
     for (uint16_t i = 1; i <= 2; i++) {
-        node_of(&o, i)->tasks->nursery = nursery_new(getenv("JOB_WORKER"));
+        node_of(&o, i)->tasks->fork_server = fork_server_new(getenv("JOB_WORKER"));
         node_of(&o, i)->config.job_dir = "/tmp";
     }
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
     reduces_give(&o, KEYS * (KEYS - 1) / 2, 30);
     for (uint32_t r = 0; r < REDUCES; r++)
-        say_of(&o, (uint16_t)(1 + r % 2), JOB_MSG_KNOWN, 2 + r, 1);
+        say_of(&o, (uint16_t)(1 + r % 2), JOB_MSG_ACK, 2 + r, 1);
 
     BEGIN(&o, "MAP", "LUA", "function map() while true do end end", "REDUCE", "SUM");
     start_map(&o, 0, 2);
     cluster_run(&o.c, 300);
     assert_int_equal(load_of(&o, 1).running, 1);
-    assert_int_equal(heard(0, 2)->status, JOB_REPORT_RUNS);
+    assert_int_equal(heard(0, 2)->status, JOB_REPORT_RUNNING);
     say_of(&o, 1, JOB_MSG_KILL, 0, 2);
     cluster_run(&o.c, 300);
     assert_int_equal(load_of(&o, 1).running, 0);
-    assert_true(list_empty(&node_of(&o, 1)->tasks->gone));
+    assert_true(list_empty(&node_of(&o, 1)->tasks->detached));
     assert_int_equal(child_count(), 2); /* the nurseries: its process was reaped */
     start_map(&o, 0, 3);
     cluster_run(&o.c, 300);
@@ -736,7 +736,7 @@ TEST(frames_that_are_lost_doubled_and_out_of_order_change_nothing)
     run_maps(&o);
     for (uint32_t a = 0; a < 2; a++) {
         struct world_link *l = world_link(o.c.w, a, 1 - a);
-        l->drop_ppm = l->double_ppm = l->delay_ppm = 200000;
+        l->drop_ppm = l->duplicate_ppm = l->delay_ppm = 200000;
     }
     rig.doubles_pieces = true;
     reduces_give(&o, 8.0 * KEYS * (KEYS - 1) / 2, 8 * KEYS);
@@ -780,11 +780,11 @@ TEST(a_node_refuses_what_it_cannot_keep_or_run)
     struct owner o;
     owner_init(&o, 10);
     BEGIN(&o, "TASKS", "8", "LUA", "function task() end", "REDUCE", "SUM");
-    node_of(&o, 1)->tasks->known = TASK_ATTEMPTS_MAX;
+    node_of(&o, 1)->tasks->attempt_count = TASK_ATTEMPTS_MAX;
     say(&o, 1, start_of(&o, 1, 1));
     assert_int_equal(heard(1, 1)->status, JOB_REPORT_FAILED);
     assert_non_null(strstr(heard(1, 1)->text, "as many attempts"));
-    node_of(&o, 1)->tasks->known = 0;
+    node_of(&o, 1)->tasks->attempt_count = 0;
     struct job_msg m = start_of(&o, 1, 2);
     m.slot_lo = 5, m.slot_hi = 3;
     say(&o, 1, m);

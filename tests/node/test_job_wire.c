@@ -52,7 +52,7 @@ TEST(messages_arrive_as_they_were_sent)
     struct job_msg map = start(&none, false), reduce = start(&inputs, true);
     round_trip(&map);
     round_trip(&reduce);
-    for (uint8_t type = JOB_MSG_KILL; type <= JOB_MSG_KNOWN; type++)
+    for (uint8_t type = JOB_MSG_KILL; type <= JOB_MSG_ACK; type++)
         round_trip(
             &(struct job_msg){.type = type, .job = 3, .epoch = 1 << 20, .number = UINT32_MAX});
     round_trip(&(struct job_msg){.type = JOB_MSG_REPORT,
@@ -99,7 +99,7 @@ TEST(what_is_out_of_bounds_is_refused)
     m = start(&none, false), m.task = 5, refused(m);
     m = start(&none, false), m.slot_lo = 16384, refused(m);
     m = start(&none, false), m.inputs = BYTES("fourteen bytes"), refused(m);
-    r.inputs.size -= JOB_INPUT, refused(r);
+    r.inputs.size -= JOB_INPUT_BYTES, refused(r);
     refused((struct job_msg){.type = JOB_MSG_REPORT, .status = JOB_REPORT_LOST + 1});
     refused((struct job_msg){.type = JOB_MSG_PIECE, .status = JOB_PIECE_LOST + 1});
     refused((struct job_msg){.type = JOB_MSG_FETCH, .partition = JOB_PARTITIONS_MAX});

@@ -55,7 +55,7 @@ static void await_unchanging(struct cluster *c, uint32_t group)
     for (int i = 0; i < 300; i++) {
         cluster_run(c, 100);
         struct ring_group row = row_of(c, group);
-        if (!ring_group_changes(&row)) return;
+        if (!ring_group_is_changing(&row)) return;
     }
     fail_msg("group %u is still changing", group);
 }
@@ -118,7 +118,7 @@ TEST(a_collection_at_the_32_bit_limit_is_refused_until_the_upgrade_and_then_goes
 
     for (uint32_t n = 0; n < 3; n++) {
         cluster_kill(&c, n);
-        c.member[n].config.hold_level = false;
+        c.member[n].config.hold_cluster_version = false;
         cluster_start(&c, n);
         cluster_settle(&c);
     }
@@ -232,7 +232,7 @@ TEST(user_ids_end_before_the_reserved_ones)
     assert_true(users_load(all, BYTES("user last on"), &why));
     assert_true(users_load(all, BYTES("user last off"), &why));
     assert_false(users_load(all, BYTES("user last off\nuser next on"), &why));
-    assert_true(bytes_begins(buf_bytes(&why), "All user ids are used"));
+    assert_true(bytes_starts_with(buf_bytes(&why), "All user ids are used"));
     buf_deinit(&why);
     users_release(all);
 }

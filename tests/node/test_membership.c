@@ -141,7 +141,7 @@ TEST(a_node_that_lost_its_copy_of_the_map_asks_again)
 
     cluster_start(&c, 3);
     cluster_run(&c, 3000);
-    assert_true(node_takes_part(c.member[3].node));
+    assert_true(node_is_active(c.member[3].node));
     assert_int_equal(node_id(c.member[3].node), id);
     struct client *k = client_open(&c, 3);
     fill(k, 0, 1);
@@ -181,7 +181,7 @@ TEST(nobody_is_dropped_for_whom_there_is_no_other)
     client_expect(k, "+OK\r\n");
     cluster_kill(&c, 2);
     cluster_run(&c, 8000);
-    assert_int_equal(state_of(&c, 0, 3), RING_NODE_GONE);
+    assert_int_equal(state_of(&c, 0, 3), RING_NODE_DEAD);
     assert_int_equal(row_of(&c, 0, 0).config.count, 3);
 
     join(&c, 3);
@@ -461,7 +461,7 @@ TEST(with_a_witness_two_nodes_go_on_when_either_dies)
         check(k, 0, (int)dies * 100 + 100);
         assert_int_equal(digest_of(&c, 0), digest_of(&c, 1));
     }
-    assert_true(node_group(c.member[2].node, 0, &v) && v.applied == v.chosen && !v.leads);
+    assert_true(node_group(c.member[2].node, 0, &v) && v.applied == v.chosen && !v.is_leader);
     assert_false(node_digest(c.member[2].node, 0, &position, &digest, &keys));
     cluster_deinit(&c);
 }
@@ -504,7 +504,7 @@ TEST(a_witness_that_lacks_what_no_log_has_goes_on_from_where_the_others_are)
         fill(k, i, 100);
         cluster_run(&c, 300);
     }
-    assert_int_equal(state_of(&c, 0, 3), RING_NODE_GONE);
+    assert_int_equal(state_of(&c, 0, 3), RING_NODE_DEAD);
     cluster_start(&c, 2);
     cluster_run(&c, 5000);
     assert_int_equal(c.member[2].installs, 2);

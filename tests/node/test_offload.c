@@ -67,7 +67,7 @@ static void cluster_init_slow(struct cluster *c)
     cluster_init(c, 3, 4, 3);
     for (uint32_t n = 0; n < 3; n++) {
         cluster_kill(c, n);
-        c->member[n].config.read_ns = 1;
+        c->member[n].config.inline_read_ns = 1;
         cluster_start(c, n);
     }
     cluster_settle(c);
@@ -173,7 +173,7 @@ TEST(pieces_that_expire_before_their_command_is_done_are_written_again)
         struct client *k = client_open(&c, 0);
         world_wall_jump(c.w, 0, 3600000);
         client_says(k, "PING", "+PONG\r\n");
-        cluster_run(&c, CLOCK_LASTS_MS - ms);
+        cluster_run(&c, CLOCK_JUMP_CONFIRM_MS - ms);
         slow_disks(&c, 500);
         say_many(k, "a");
         client_expect(k, ":12000\r\n");

@@ -319,7 +319,7 @@ static void join_after_a_refused_start(bool removed)
     assert_null(m->node);
     assert_non_null(strstr(m->last_words, "start with --join 10.0.0."));
 
-    m->config.found = NULL;
+    m->config.initial_cluster = NULL;
     m->config.groups = m->config.replicas = 0;
     m->config.join = c.member[0].peer;
     cluster_start(&c, 3);

@@ -73,7 +73,7 @@ static void expect_error(struct client *k, const char *beginning)
 {
     struct buf storage = {0};
     struct bytes reply = client_reply(k, &storage);
-    if (!bytes_begins(reply, beginning))
+    if (!bytes_starts_with(reply, beginning))
         fail_msg("got %.*s", (int)reply.size, (const char *)reply.data);
     buf_deinit(&storage);
 }
@@ -123,7 +123,7 @@ static void load_take_reply(struct load *l, uint32_t i, uint64_t now)
 {
     struct buf storage = {0};
     struct bytes reply = client_reply(l->each[i].k, &storage);
-    if (bytes_begins(reply, "-TRYAGAIN overloaded: too many transactions")) {
+    if (bytes_starts_with(reply, "-TRYAGAIN overloaded: too many transactions")) {
         l->refused++;
         if (now - l->each[i].sent_at > l->slowest_refusal)
             l->slowest_refusal = now - l->each[i].sent_at;

@@ -8,19 +8,19 @@
 
 /* ---- a state: rows in order ---- */
 
-struct space_pin {
+struct layers_pin {
     struct buf key[ROWS], value[ROWS];
     int count, reads;
     int breaks; /* the read after so many fails; 0: none does */
 };
 
 typedef bool each_row(void *ctx, struct bytes key, struct bytes value);
-enum engine_result __wrap_space_pin_range(const struct space_pin *p, struct bytes lo,
+enum engine_result __wrap_layers_pin_range(const struct layers_pin *p, struct bytes lo,
                                           struct bytes hi, each_row *each, void *ctx);
-enum engine_result __wrap_space_pin_range(const struct space_pin *p, struct bytes lo,
+enum engine_result __wrap_layers_pin_range(const struct layers_pin *p, struct bytes lo,
                                           struct bytes hi, each_row *each, void *ctx)
 {
-    struct space_pin *s = (struct space_pin *)p;
+    struct layers_pin *s = (struct layers_pin *)p;
     if (++s->reads == s->breaks) return ENGINE_E_IO;
     for (int i = 0; i < s->count; i++) {
         struct bytes key = buf_bytes(&s->key[i]);
@@ -36,7 +36,7 @@ static int order(const void *a, const void *b)
     return bytes_compare(buf_bytes(x), buf_bytes(y));
 }
 
-static void fill(struct space_pin *s, struct prng *r, int slots, size_t value_max)
+static void fill(struct layers_pin *s, struct prng *r, int slots, size_t value_max)
 {
     memset(s, 0, sizeof *s);
     for (int i = 0; i < ROWS; i++) {
@@ -54,7 +54,7 @@ static void fill(struct space_pin *s, struct prng *r, int slots, size_t value_ma
     s->count = ROWS;
 }
 
-static void empty(struct space_pin *s, struct read_ahead *a)
+static void empty(struct layers_pin *s, struct read_ahead *a)
 {
     for (int i = 0; i < s->count; i++) buf_deinit(&s->key[i]), buf_deinit(&s->value[i]);
     read_ahead_free(a);
@@ -64,7 +64,7 @@ static void empty(struct space_pin *s, struct read_ahead *a)
 
 struct walk {
     struct read_ahead *ahead; /* NULL: the naive twin */
-    struct space_pin *state;
+    struct layers_pin *state;
     struct prng random; /* the same for both */
     bool nested;
     int left; /* rows until it stops */
@@ -75,7 +75,7 @@ static enum engine_result range(const struct walk *w, struct bytes lo, struct by
                                 each_row *each, void *ctx)
 {
     return w->ahead ? read_ahead_range(w->ahead, lo, hi, each, ctx)
-                    : __wrap_space_pin_range(w->state, lo, hi, each, ctx);
+                    : __wrap_layers_pin_range(w->state, lo, hi, each, ctx);
 }
 
 static bool see(void *ctx, struct bytes key, struct bytes value);
@@ -113,7 +113,7 @@ static bool see(void *ctx, struct bytes key, struct bytes value)
 
 static void both_see_the_same(uint64_t seed, int slots, size_t value_max)
 {
-    static struct space_pin state;
+    static struct layers_pin state;
     struct buf one = {0}, two = {0};
     struct prng random;
     prng_init(&random, seed);
@@ -169,7 +169,7 @@ static bool visit_row(void *ctx, struct bytes key, struct bytes value)
 
 TEST(what_is_asked_within_a_walk_is_there_already)
 {
-    static struct space_pin state;
+    static struct layers_pin state;
     struct prng random;
     prng_init(&random, 7);
     fill(&state, &random, 10, 30);
@@ -184,7 +184,7 @@ TEST(what_is_asked_within_a_walk_is_there_already)
 
 TEST(a_read_that_fails_is_told_and_what_follows_is_read_again)
 {
-    static struct space_pin state;
+    static struct layers_pin state;
     struct prng random;
     prng_init(&random, 8);
     fill(&state, &random, 40, 8000);

@@ -207,7 +207,7 @@ TEST(what_one_store_cannot_read_another_answers)
         for (int i = 0; i < 40; i++) fill(k, "long-enough-for-some-flushes-of-the-small-memory-");
         cluster_run(&c, 3000);
         uint32_t node = cluster_leader(&c, 0);
-        engine_mem_rot(c.member[node].disk, BYTES("\0\1"), BYTES("\xff\xff"));
+        engine_mem_corrupt(c.member[node].disk, BYTES("\0\1"), BYTES("\xff\xff"));
         c.member[node].installs = 0;
         expect_all(k, "long-enough-for-some-flushes-of-the-small-memory-");
         for (int i = 0; i < 200 && !(c.member[node].installs && same_digests(&c)); i++)
@@ -230,7 +230,7 @@ TEST(who_cannot_read_what_a_leader_must_know_does_not_serve)
     cluster_kill(&c, node);
     keys_txn(&row, 0, 1, 1);
     cluster_put_row(&c, node, buf_bytes(&row), BYTES("whatever"));
-    engine_mem_rot(c.member[node].disk, buf_bytes(&row), BYTES("\0\3"));
+    engine_mem_corrupt(c.member[node].disk, buf_bytes(&row), BYTES("\0\3"));
     buf_deinit(&row);
     cluster_start(&c, node);
     cluster_run(&c, 3000);
@@ -252,7 +252,7 @@ TEST(a_node_starts_although_its_store_cannot_read_the_map)
     cluster_run(&c, 3000);
     uint32_t node = cluster_leader(&c, 0);
     cluster_kill(&c, node);
-    assert_true(engine_mem_rot(c.member[node].disk, BYTES("\0\0"), BYTES("\0\2")));
+    assert_true(engine_mem_corrupt(c.member[node].disk, BYTES("\0\0"), BYTES("\0\2")));
     cluster_start(&c, node);
     fill(client_open(&c, (node + 1) % 3), "y");
     await_rebuilt(&c, node, 1);
@@ -271,7 +271,7 @@ TEST(a_damaged_replica_is_rebuilt_from_members_that_it_never_heard_of)
     client_says(k, "SYNOD SET moves-max 0", "+OK\r\n");
     cluster_join(&c, 3, 1), cluster_join(&c, 4, 1);
     cluster_run(&c, 5000);
-    assert_true(engine_mem_rot(c.member[0].disk, BYTES("\0\1"), BYTES("\xff\xff")));
+    assert_true(engine_mem_corrupt(c.member[0].disk, BYTES("\0\1"), BYTES("\xff\xff")));
     node_scrub(c.member[0].node);
     cluster_run(&c, 200);
     for (uint32_t node = 3; node < 5; node++) {

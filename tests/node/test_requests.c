@@ -594,7 +594,7 @@ static void cluster_init_slow(struct cluster *c, uint32_t nodes)
     cluster_init(c, nodes, 4, 0);
     for (uint32_t i = 0; i < nodes; i++) {
         cluster_kill(c, i);
-        c->member[i].config.read_ns = 1;
+        c->member[i].config.inline_read_ns = 1;
         cluster_start(c, i);
     }
     cluster_settle(c);
@@ -782,7 +782,7 @@ static void start_with_budget(struct cluster *c, uint32_t node)
 {
     cluster_kill(c, node);
     c->member[node].config.budget_bytes = 1u << 30;
-    c->member[node].config.resident = resident;
+    c->member[node].config.resident_bytes = resident;
     cluster_start(c, node);
     cluster_run(c, 2000);
 }
@@ -997,7 +997,7 @@ static char letter_of(struct client *k, const char *key)
 #define SETNX_WORDS "*3\r\n$5\r\nSETNX\r\n"
 
 /* The key's row, and the pieces. */
-#define AHEAD_ROWS (1 + AHEAD_BYTES / CONTENT_PIECE)
+#define AHEAD_ROWS (1 + AHEAD_BYTES / STRING_VALUE_CHUNK)
 
 static void expect_rows(struct cluster *c, uint64_t rows)
 {
@@ -1069,7 +1069,7 @@ TEST(writes_go_on_once_the_memory_that_was_full_is_flushed)
     struct cluster c;
     cluster_init_large(&c, 1, 1, 0);
     cluster_kill(&c, 0);
-    c.member[0].config.memory_bytes = 16u << 10;
+    c.member[0].config.memtable_bytes = 16u << 10;
     cluster_start(&c, 0);
     cluster_settle(&c);
     struct client *a = client_open(&c, 0);
@@ -1088,7 +1088,7 @@ TEST(keys_expire_on_time_although_the_clock_was_set_back)
     cluster_init(&c, 3, 16, 0);
     struct client *a = client_open(&c, 0);
     for (uint32_t i = 0; i < 3; i++) world_wall_jump(c.w, i, 86400000);
-    cluster_run(&c, CLOCK_LASTS_MS + 1000);
+    cluster_run(&c, CLOCK_JUMP_CONFIRM_MS + 1000);
     client_send(a, BYTES("SET a 1 PX 63000\r\n"));
     client_expect(a, "+OK\r\n");
     for (uint32_t i = 0; i < 3; i++) world_wall_jump(c.w, i, -86400000);
@@ -1114,7 +1114,7 @@ static void hello_of(struct cluster *c, uint32_t node, struct buf *out)
                            .disk = id.disk,
                            .incarnation = id.incarnation,
                            .client = BYTES("x")};
-    memcpy(h.lives.id, id.lives.id, sizeof h.lives.id);
+    memcpy(h.history.id, id.history.id, sizeof h.history.id);
     wire_put_hello(out, &h);
 }
 
@@ -1125,7 +1125,7 @@ static void command_frame(struct buf *out, uint32_t group, uint64_t id)
     wire_put_command(
         out,
         &(struct wire_command){
-            .id = id, .client = 1, .group = group, .version = 2, .room = 1000, .args = {v, 3}});
+            .id = id, .client = 1, .group = group, .version = 2, .reply_credit = 1000, .args = {v, 3}});
     wire_end(out, begun);
 }
 

@@ -236,7 +236,7 @@ static int runs_of(struct client *k, const char *script)
     client_say(k, "TRACE EVAL \"%s\" 0", script);
     struct bytes r = client_reply(k, &reply);
     for (size_t i = 0; i < r.size; i++)
-        runs += bytes_begins(bytes_of(r.data + i, r.size - i), word);
+        runs += bytes_starts_with(bytes_of(r.data + i, r.size - i), word);
     buf_deinit(&reply);
     return runs;
 }

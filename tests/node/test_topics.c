@@ -12,27 +12,27 @@ TEST(a_suspended_search_survives_the_removal_of_any_pattern)
     static const char *const patterns[] = {"*a?c*", "ac", "?*c", "a*"};
     static const char *const matched_without[] = {"?*c a* ", "*a?c* ?*c a* ", "*a?c* a* ",
                                                   "*a?c* ?*c "};
-    const struct notice notice = {TOPIC_CHANNEL, BYTES("aaaaaaaabc")};
+    const struct message notice = {TOPIC_CHANNEL, BYTES("aaaaaaaabc")};
     for (size_t removed = 0; removed < 4; removed++) {
-        struct post post = {0};
+        struct pubsub_bus post = {0};
         struct buf seen = {0};
         bool was_removed = false;
         list_init(&post.topics[TOPIC_PATTERN]);
         for (size_t i = 0; i < 4; i++)
-            topic_count_at(&post, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 1);
+            topic_set_remote_count(&post, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 1);
         const struct topic *victim = topic_find(&post, TOPIC_PATTERN, bytes_str(patterns[removed]));
         while (!topics_search(&post, &post.delivery, &notice, &(int64_t){1}, note_topic, &seen)) {
             if (was_removed || post.delivery.next != &victim->link ||
                 !post.delivery.glob.pattern_at)
                 continue;
-            topic_count_at(&post, TOPIC_PATTERN, bytes_str(patterns[removed]), 2, 0);
+            topic_set_remote_count(&post, TOPIC_PATTERN, bytes_str(patterns[removed]), 2, 0);
             was_removed = true;
         }
         buf_u8(&seen, 0);
         assert_true(was_removed);
         assert_string_equal(seen.data, matched_without[removed]);
         for (size_t i = 0; i < 4; i++)
-            topic_count_at(&post, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 0);
+            topic_set_remote_count(&post, TOPIC_PATTERN, bytes_str(patterns[i]), 2, 0);
         map_deinit(&post.by_name), buf_deinit(&seen);
     }
 }

@@ -431,7 +431,7 @@ TEST(who_reads_elsewhere_sees_what_was_answered_before_what_it_sees)
     cluster_init(&c, 3, 4, 3);
     for (uint32_t n = 0; n < 3; n++) {
         cluster_kill(&c, n);
-        c.member[n].config.read_ns = 1;
+        c.member[n].config.inline_read_ns = 1;
         cluster_start(&c, n);
         world_disk(c.w, n)->write_ns = 3000000;
     }

@@ -8,7 +8,7 @@ static void begins(struct client *k, const char *line, const char *with)
     struct buf storage = {0};
     client_say(k, "%s", line);
     struct bytes got = client_reply(k, &storage);
-    if (!bytes_begins(got, with)) fail_msg("%s: %.*s", line, (int)got.size, got.data);
+    if (!bytes_starts_with(got, with)) fail_msg("%s: %.*s", line, (int)got.size, got.data);
     buf_deinit(&storage);
 }
 

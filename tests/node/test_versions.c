@@ -9,13 +9,13 @@ static uint8_t level_at(struct cluster *c, uint32_t node)
 {
     struct ring_row row;
     assert_true(node_ring_row(c->member[node].node, RING_ROW_SETTINGS, 0, &row));
-    return row.settings.level;
+    return row.settings.cluster_version;
 }
 
 static void restart(struct cluster *c, uint32_t node, bool held)
 {
     if (c->member[node].node) cluster_kill(c, node);
-    c->member[node].config.hold_level = held;
+    c->member[node].config.hold_cluster_version = held;
     cluster_start(c, node);
     cluster_run(c, 3000);
 }
@@ -35,9 +35,9 @@ TEST(what_is_new_is_used_once_every_node_can_and_not_before)
         k,
         "LMOVEM a b LEFT LEFT\r\nEVAL \"return redis.call('lmovem','a','a','left','left')\" 1 a");
     for (int i = 0; i < 2; i++)
-        assert_true(bytes_begins(client_reply(k, &reply), "-ERR 'lmovem' is there once all"));
+        assert_true(bytes_starts_with(client_reply(k, &reply), "-ERR 'lmovem' is there once all"));
     restart(&c, 2, false);
-    assert_int_equal(level_at(&c, 2), RING_LEVEL);
+    assert_int_equal(level_at(&c, 2), CLUSTER_VERSION);
     client_says(k, "LMOVEM a b LEFT LEFT", "*-1\r\n");
     buf_deinit(&reply);
     cluster_deinit(&c);
@@ -60,7 +60,7 @@ TEST(a_new_cluster_has_everything_from_its_first_moment)
     struct client *k = client_open(&c, 2);
     for (int i = 0; i < 200; i++, cluster_run(&c, 5))
         client_says(k, "LMOVEM a a LEFT LEFT", "*-1\r\n");
-    assert_int_equal(level_at(&c, 2), RING_LEVEL);
+    assert_int_equal(level_at(&c, 2), CLUSTER_VERSION);
     cluster_deinit(&c);
 }
 
@@ -117,7 +117,7 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
         struct wire_create create;
         struct wire_snap snap;
         struct lease_heartbeat beat;
-        struct lease_answer answer;
+        struct lease_reply answer;
     } u;
     uint64_t synced;
     switch (type) {
@@ -127,8 +127,8 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
     case WIRE_HEARTBEAT:
         if (wire_get_heartbeat(payload, &u.beat, &synced)) wire_put_heartbeat(out, &u.beat, synced);
         break;
-    case WIRE_ANSWER:
-        if (wire_get_answer(payload, &u.answer)) wire_put_answer(out, &u.answer);
+    case WIRE_HEARTBEAT_REPLY:
+        if (wire_get_heartbeat_reply(payload, &u.answer)) wire_put_heartbeat_reply(out, &u.answer);
         break;
     case WIRE_CREATE:
         if (wire_get_create(payload, &u.create)) wire_put_create(out, &u.create);
@@ -145,7 +145,7 @@ static bool rewrite(uint8_t type, struct bytes payload, struct buf *out)
     case WIRE_RING:
         (void)wire_begin(out, type);
         if (type == WIRE_STATE) wire_get_report(&r, &u.report), wire_put_report(out, &u.report);
-        while (reader_left(&r)) rewrite_row(type, &r, out);
+        while (reader_remaining(&r)) rewrite_row(type, &r, out);
         wire_end(out, 0);
         break;
     default: return false;
@@ -161,9 +161,9 @@ TEST(frames_of_the_version_before_are_read_and_written_alike)
     struct reader r = reader_of(bytes_of(file, fread(file, 1, sizeof file, f)));
     uint32_t types = 0;
     fclose(f);
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         struct bytes payload = {0},
-                     frame = reader_take(&r, wire_frame_size(bytes_of(r.at, reader_left(&r))));
+                     frame = reader_take(&r, wire_frame_size(bytes_of(r.at, reader_remaining(&r))));
         struct buf again = {0};
         uint8_t type = 0;
         assert_true(frame.size && wire_open(frame, &type, &payload));

@@ -22,9 +22,9 @@ TEST(a_hello_arrives_as_it_was_said)
                            .node = 2,
                            .disk = 3,
                            .incarnation = 4,
-                           .lives = {{40, 41, [IDENTITY_LIVES - 1] = 42}},
-                           .log_end = 6,
-                           .knows = 5,
+                           .history = {{40, 41, [IDENTITY_INCARNATIONS - 1] = 42}},
+                           .wal_end = 6,
+                           .receiver_disk = 5,
                            .client = BYTES("c:1"),
                            .http = BYTES("h:2"),
                            .zone = BYTES("z")};
@@ -33,8 +33,8 @@ TEST(a_hello_arrives_as_it_was_said)
     wire_put_hello(&b, &h);
     assert_true(wire_get_hello(open_one(&b, WIRE_HELLO), &got));
     assert_true(got.cluster == 1 && got.node == 2 && got.disk == 3 && got.incarnation == 4 &&
-                got.knows == 5 && got.log_end == 6);
-    assert_memory_equal(got.lives.id, h.lives.id, sizeof h.lives.id);
+                got.receiver_disk == 5 && got.wal_end == 6);
+    assert_memory_equal(got.history.id, h.history.id, sizeof h.history.id);
     EXPECT_BYTES(got.client, "c:1");
     EXPECT_BYTES(got.http, "h:2");
     EXPECT_BYTES(got.zone, "z");
@@ -44,15 +44,15 @@ TEST(a_hello_arrives_as_it_was_said)
 TEST(a_report_arrives_as_it_was_said)
 {
     struct buf b = {0};
-    struct wire_report r = {.leads = 1, .uptime_s = 2, .hears = 3, .workers = 4}, got;
+    struct wire_report r = {.leads = 1, .uptime_s = 2, .reachable_nodes = 3, .workers = 4}, got;
     wire_put_report(&b, &r);
     struct reader in = reader_of(buf_bytes(&b));
     wire_get_report(&in, &got);
     assert_false(in.bad);
-    assert_int_equal(reader_left(&in), 0);
+    assert_int_equal(reader_remaining(&in), 0);
     assert_int_equal(got.leads, 1);
     assert_int_equal(got.uptime_s, 2);
-    assert_int_equal(got.hears, 3);
+    assert_int_equal(got.reachable_nodes, 3);
     assert_int_equal(got.workers, 4);
     buf_deinit(&b);
 }
@@ -82,18 +82,18 @@ TEST(commands_and_their_replies_arrive_as_they_were_sent_many_in_a_frame)
         EXPECT_BYTES(got.args.v[2], "");
         assert_true(got.slot_lo == 0 && got.slot_hi == 0);
     }
-    assert_int_equal(reader_left(&r), 0);
+    assert_int_equal(reader_remaining(&r), 0);
 
     buf_clear(&b);
     begun = wire_begin(&b, WIRE_COMMAND);
     wire_put_command(
         &b, &(struct wire_command){
-                .id = 7, .version = 2, .slot_lo = 300, .slot_hi = SLOT_COUNT, .room = 1000000});
+                .id = 7, .version = 2, .slot_lo = 300, .slot_hi = SLOT_COUNT, .reply_credit = 1000000});
     wire_end(&b, begun);
     r = reader_of(open_one(&b, WIRE_COMMAND));
     assert_true(wire_get_command(&r, &got, &storage));
     assert_true(got.slot_lo == 300 && got.slot_hi == SLOT_COUNT && got.version == 2);
-    assert_true(got.room == 1000000 && got.args.count == 0);
+    assert_true(got.reply_credit == 1000000 && got.args.count == 0);
 
     buf_clear(&b);
     begun = wire_begin(&b, WIRE_REPLY);
@@ -106,7 +106,7 @@ TEST(commands_and_their_replies_arrive_as_they_were_sent_many_in_a_frame)
     assert_true(wire_get_reply(&r, &reply));
     assert_true(reply.id == 1000 && reply.status == WIRE_DONE);
     EXPECT_BYTES(reply.reply, "+OK\r\n");
-    assert_int_equal(reader_left(&r), 0);
+    assert_int_equal(reader_remaining(&r), 0);
     buf_deinit(&b);
     buf_deinit(&storage);
 }
@@ -148,14 +148,14 @@ TEST(random_payloads_never_decode_into_anything_out_of_bounds)
         struct wire_command command;
         struct wire_reply reply;
         struct lease_heartbeat hb;
-        struct lease_answer answer;
+        struct lease_reply answer;
         uint64_t synced;
         (void)wire_get_hello(payload, &hello);
         struct reader replies = reader_of(payload), commands = replies;
-        while (reader_left(&replies) && wire_get_reply(&replies, &reply)) continue;
+        while (reader_remaining(&replies) && wire_get_reply(&replies, &reply)) continue;
         (void)wire_get_heartbeat(payload, &hb, &synced);
-        (void)wire_get_answer(payload, &answer);
-        while (reader_left(&commands) && wire_get_command(&commands, &command, &storage)) {
+        (void)wire_get_heartbeat_reply(payload, &answer);
+        while (reader_remaining(&commands) && wire_get_command(&commands, &command, &storage)) {
             assert_true(command.args.count <= size);
             for (uint32_t a = 0; a < command.args.count; a++)
                 assert_true(command.args.v[a].size == 0 ||

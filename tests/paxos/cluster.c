@@ -110,10 +110,10 @@ static void note_config(struct replica *r, const struct paxos_entry *e)
     struct cluster *c = r->world;
 
     if (e->position <= c->newest_id.position) return;
-    if (e->base.position != c->newest_id.position || e->base.born != c->newest_id.born)
+    if (e->base.position != c->newest_id.position || e->base.origin != c->newest_id.origin)
         violate(c, "a configuration followed another than the one in force");
     c->newest = c->configs[handle_id(e->value) - CONFIG_VALUE];
-    c->newest_id = (struct paxos_id){e->position, e->born};
+    c->newest_id = (struct paxos_id){e->position, e->origin};
     for (int i = 0; i < c->newest.count; i++) {
         struct replica *m = &c->r[c->newest.member[i].replica];
         if (m->exists) continue;
@@ -138,11 +138,11 @@ static void apply(struct replica *r, const struct paxos_effect *fx)
     const struct paxos_entry *e = fx->entry;
     if (e->position != r->applied + 1) violate(c, "chosen out of order");
     bool valid = e->kind == PAXOS_DATA && e->base.position == r->last_valid.position &&
-                 e->base.born == r->last_valid.born;
+                 e->base.origin == r->last_valid.origin;
     r->applied = e->position;
     if (valid) {
         r->state = hash_mix(r->state ^ e->hash ^ e->position);
-        r->last_valid = (struct paxos_id){e->position, e->born};
+        r->last_valid = (struct paxos_id){e->position, e->origin};
     }
     if (e->kind == PAXOS_CONFIG && fx->valid) note_config(r, e);
     if (e->kind != PAXOS_CONFIG && valid != fx->valid)
@@ -151,11 +151,11 @@ static void apply(struct replica *r, const struct paxos_effect *fx)
     if (e->position >= POSITIONS_MAX) return;
     typeof(c->truth[0]) *truth = &c->truth[e->position];
     if (!truth->set) {
-        truth->set = true, truth->hash = e->hash, truth->born = e->born, truth->kind = e->kind,
+        truth->set = true, truth->hash = e->hash, truth->born = e->origin, truth->kind = e->kind,
         truth->state = r->state;
         truth->valid = e->kind == PAXOS_CONFIG ? fx->valid : valid;
         c->valid += valid;
-    } else if (truth->hash != e->hash || truth->born != e->born || truth->kind != e->kind) {
+    } else if (truth->hash != e->hash || truth->born != e->origin || truth->kind != e->kind) {
         violate(c, "two values chosen for one position");
     } else if (e->kind == PAXOS_CONFIG) {
         check_config(r, fx, truth->valid);
@@ -302,9 +302,9 @@ void cluster_step(struct cluster *c, uint16_t id, struct paxos_event ev)
     struct paxos_sink sink = sink_of(r);
     ev.now = cluster_local(c, r);
     ev.random = prng_u64(&c->prng);
-    uint32_t wanted = paxos_ring_wanted(r->px, &ev);
+    uint32_t wanted = paxos_window_needed(r->px, &ev);
     if (wanted > r->capacity) {
-        free(paxos_ring_replace(r->px, r->ring = mem_alloc(wanted * paxos_slot_size()), wanted));
+        free(paxos_window_replace(r->px, r->ring = mem_alloc(wanted * paxos_cell_size()), wanted));
         r->capacity = wanted;
     }
     paxos_step(r->px, &ev, &sink);
@@ -357,9 +357,9 @@ static void restore(struct cluster *c, struct replica *r, const struct paxos_sin
         if (rec->type == RECORD_ENTRY) {
             struct paxos_entry e = rec->entry;
             if (e.value) e.value = handle_new(c, (uint64_t)(uintptr_t)e.value);
-            uint32_t wanted = paxos_restore_ring_wanted(r->px, e.position);
+            uint32_t wanted = paxos_restore_window_needed(r->px, e.position);
             if (wanted > r->capacity) {
-                free(paxos_ring_replace(r->px, r->ring = mem_alloc(wanted * paxos_slot_size()),
+                free(paxos_window_replace(r->px, r->ring = mem_alloc(wanted * paxos_cell_size()),
                                         wanted));
                 r->capacity = wanted;
             }
@@ -380,9 +380,9 @@ void cluster_start(struct cluster *c, uint16_t id)
                               .leases = &r->leases,
                               .election_timeout_ns = TIMEOUT,
                               .preferred = 1,
-                              .window_entries = c->opt.window,
-                              .window_bytes = 1 << 20,
-                              .retain_bytes = c->opt.retain_bytes,
+                              .inflight_entries_max = c->opt.window,
+                              .inflight_bytes_max = 1 << 20,
+                              .retained_bytes_max = c->opt.retain_bytes,
                               .config = r->flushed.config,
                               .config_id = r->flushed.config_id,
                               .value_of = value_of};
@@ -392,7 +392,7 @@ void cluster_start(struct cluster *c, uint16_t id)
     r->ever = true;
     r->px = mem_alloc(paxos_size());
     r->capacity = 8;
-    r->ring = mem_alloc(r->capacity * paxos_slot_size());
+    r->ring = mem_alloc(r->capacity * paxos_cell_size());
     paxos_init(r->px, &o, r->ring, r->capacity);
     restore(c, r, &sink);
     r->up = true;
@@ -509,7 +509,7 @@ static void deliver(struct cluster *c, struct packet p)
                            .answer = lease_on_heartbeat(&r->leases, p.from, &p.heartbeat, now)};
         net_send(c, a);
     } else if (r->up && !r->cut_in && p.type == PACKET_ANSWER) {
-        lease_on_answer(&r->leases, p.from, &p.answer, now);
+        lease_on_reply(&r->leases, p.from, &p.answer, now);
     } else if (r->up && !r->cut_in && p.type == PACKET_SNAPSHOT) {
         install_begin(r, &p.snapshot);
     } else if (r->up && !r->cut_in) {

@@ -33,7 +33,7 @@ struct packet {
     uint16_t to;
     enum { PACKET_PAXOS, PACKET_HEARTBEAT, PACKET_ANSWER, PACKET_SNAPSHOT } type;
     struct lease_heartbeat heartbeat;
-    struct lease_answer answer;
+    struct lease_reply answer;
     uint16_t from;
     struct paxos_message message; /* entries malloc'd; values: ids */
     struct snapshot snapshot;
@@ -50,7 +50,7 @@ struct replica {
     bool up, ever, cut_in, cut_out; /* cut: its network, one way */
     bool exists, birth;             /* a configuration named it; it is yet to be started */
     struct paxos *px;
-    struct paxos_slot *ring;
+    struct paxos_cell *ring;
     uint32_t capacity;
     struct lease_table leases;
     uint32_t incarnation;

@@ -36,9 +36,9 @@ bool lease_duel(uint64_t seed, uint32_t ppm)
     for (int i = 0; i < 20; i++) {
         struct lease_heartbeat hb = lease_send(&holder, 2, read_clock(&ch, now));
         now += prng_below(&r, 3) ? prng_below(&r, L / 1000) : prng_below(&r, L / 2);
-        struct lease_answer a = lease_on_heartbeat(&granter, 1, &hb, read_clock(&cg, now));
+        struct lease_reply a = lease_on_heartbeat(&granter, 1, &hb, read_clock(&cg, now));
         now += prng_below(&r, 3) ? prng_below(&r, L / 1000) : prng_below(&r, L / 2);
-        lease_on_answer(&holder, 2, &a, read_clock(&ch, now));
+        lease_on_reply(&holder, 2, &a, read_clock(&ch, now));
         if (prng_below(&r, 8) == 0) { /* the granter restarts; the group's promise is on its disk,
                                          so is the mark's incarnation not */
             incarnation += 1;

@@ -52,8 +52,8 @@ void violate(const char *what)
 
 static uint64_t entry_identity(const struct paxos_entry *e)
 {
-    return hash_mix(hash_mix(e->born * 31 + e->base.position) ^
-                    hash_mix(e->base.born + e->hash * 7) ^ e->kind) |
+    return hash_mix(hash_mix(e->origin * 31 + e->base.position) ^
+                    hash_mix(e->base.origin + e->hash * 7) ^ e->kind) |
            1;
 }
 
@@ -204,7 +204,7 @@ static void on_append(struct xreplica *r, struct xrecord rec)
         if (e->kind == PAXOS_CONFIG)
             w->config[b][e->position] = (struct xconfig){
                 (uint8_t)(e->hash - CONFIG_VALUE), (uint8_t)e->base.position,
-                (uint8_t)(ballot_index(e->base.born) + 1), (uint8_t)(ballot_index(e->born) + 1)};
+                (uint8_t)(ballot_index(e->base.origin) + 1), (uint8_t)(ballot_index(e->origin) + 1)};
     }
     r->tail[r->tail_count++] = rec;
 }
@@ -250,8 +250,8 @@ static void describe(const struct xmessage *x)
                (unsigned long long)x->entry[i].hash,
                (unsigned long long)paxos_ballot_round(x->entry[i].ballot),
                paxos_ballot_replica(x->entry[i].ballot),
-               (unsigned long long)paxos_ballot_round(x->entry[i].born),
-               paxos_ballot_replica(x->entry[i].born),
+               (unsigned long long)paxos_ballot_round(x->entry[i].origin),
+               paxos_ballot_replica(x->entry[i].origin),
                (unsigned long long)x->entry[i].base.position);
 }
 
@@ -301,9 +301,9 @@ static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
                fx->valid ? " valid" : "");
     if (e->position >= POSITIONS) return;
     bool valid = e->kind == PAXOS_DATA && e->base.position == r->last_valid.position &&
-                 e->base.born == r->last_valid.born;
+                 e->base.origin == r->last_valid.origin;
     if (valid) {
-        r->last_valid = (struct paxos_id){e->position, e->born};
+        r->last_valid = (struct paxos_id){e->position, e->origin};
         r->fold = hash_mix(r->fold ^ entry_identity(e));
     }
     if (e->position != r->applied + 1) violate("chosen out of order");
@@ -390,7 +390,7 @@ static void step(struct xreplica *r, struct paxos_event ev)
 {
     struct paxos_sink sink = sink_of(r);
     ev.now = local_now();
-    if (paxos_ring_wanted(&r->px, &ev) > RING) {
+    if (paxos_window_needed(&r->px, &ev) > RING) {
         out_of_bounds = true;
         return;
     }
@@ -431,9 +431,9 @@ static void boot(struct xreplica *r, uint16_t id, bool fresh)
     struct paxos_options o = {.replica = id,
                               .leases = &table[id - 1],
                               .election_timeout_ns = 1000000 * UNIT,
-                              .window_entries = 3,
-                              .window_bytes = 1 << 24,
-                              .retain_bytes = 1 << 24,
+                              .inflight_entries_max = 3,
+                              .inflight_bytes_max = 1 << 24,
+                              .retained_bytes_max = 1 << 24,
                               .value_of = value_of,
                               .config = config_of(0)};
     struct paxos_sink sink = sink_of(r);
@@ -469,7 +469,7 @@ static uint64_t *put_entry(uint64_t *to, const struct paxos_entry *e)
 {
     *to++ = e->position;
     if (!e->position) return to;
-    *to++ = e->ballot, *to++ = e->born, *to++ = e->base.position, *to++ = e->base.born;
+    *to++ = e->ballot, *to++ = e->origin, *to++ = e->base.position, *to++ = e->base.origin;
     *to++ = e->hash, *to++ = e->kind;
     return to;
 }
@@ -501,28 +501,28 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
                               px->chosen,
                               px->streamed,
                               px->last,
-                              px->follow,
+                              px->followed_ballot,
                               px->last_valid.position,
-                              px->last_valid.born,
+                              px->last_valid.origin,
                               px->lsn - px->synced,
-                              px->heard,
-                              px->noticed > px->chosen ? px->noticed : 0,
+                              px->known_chosen,
+                              px->leader_chosen > px->chosen ? px->leader_chosen : 0,
                               px->fetch_at != 0,
                               px->ballot,
-                              w->campaigns < bound.ballots || bound.configs ? px->seen : 0,
+                              w->campaigns < bound.ballots || bound.configs ? px->highest_seen : 0,
                               px->role == PAXOS_CANDIDATE && px->promise_lsn > px->synced,
                               px->votes,
                               px->serving,
                               px->serving ? 0 : px->barrier,
                               px->chain.position,
-                              px->chain.born,
+                              px->chain.origin,
                               bound.leases ? px->released : 0,
                               px->transfer_to,
-                              px->lease_given};
+                              px->lease_released};
     memcpy(to, field, sizeof field);
     to += sizeof field / sizeof *field;
     if (bound.configs)
-        *to++ = px->opt.config_id.position, *to++ = px->opt.config_id.born, *to++ = px->config_at;
+        *to++ = px->opt.config_id.position, *to++ = px->opt.config_id.origin, *to++ = px->config_at;
     for (int i = 0; i < px->opt.config.count && px->role >= PAXOS_CANDIDATE; i++) {
         const struct paxos_peer *p = &px->peer[i];
         /* What was chosen needs no more votes: whether a third came tells only how far back the
@@ -533,7 +533,7 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
         if (bound.leases) *to++ = p->mark;
     }
     for (uint64_t p = px->chosen + 1; p <= px->chosen + (N == 3 ? 4 : 6); p++) {
-        const struct paxos_slot *s = &px->ring[p & (px->capacity - 1)];
+        const struct paxos_cell *s = &px->window[p & (px->capacity - 1)];
         to = put_entry(put_entry(to, &s->entry), &s->pending);
         *to++ = s->lsn > px->synced ? s->lsn - px->synced : 0;
     }
@@ -554,7 +554,7 @@ static uint64_t *put_replica(uint64_t *to, const struct xreplica *r)
     *to++ = waits.a, *to++ = waits.b;
     for (int i = 1; i <= N && bound.leases; i++) {
         const struct lease_peer *p = &r->lease[i];
-        *to++ = p->granted_until, *to++ = p->lost;
+        *to++ = p->granted_until, *to++ = p->groups_taken;
         *to++ = p->supported_until, *to++ = p->supported_mark;
     }
     if (bound.leases) *to++ = r->silent_until, *to++ = r->incarnation;
@@ -656,7 +656,7 @@ static void deliver_lease(struct xmessage *x)
     if (m->type == X_HEARTBEAT) {
         struct lease_heartbeat hb = {
             .incarnation = m->seq >> 32, .seq = m->seq, .t_send = m->position};
-        struct lease_answer a = lease_on_heartbeat(t, m->from, &hb, local_now());
+        struct lease_reply a = lease_on_heartbeat(t, m->from, &hb, local_now());
         struct xmessage y;
         memset(&y, 0, sizeof y);
         y.m = (struct paxos_message){.type = X_ANSWER,
@@ -667,8 +667,8 @@ static void deliver_lease(struct xmessage *x)
                                      .mark = a.mark};
         if (a.seq) net_put(&y);
     } else {
-        struct lease_answer a = {.seq = m->seq, .t_send = m->position, .mark = m->mark};
-        lease_on_answer(t, m->from, &a, local_now());
+        struct lease_reply a = {.seq = m->seq, .t_send = m->position, .mark = m->mark};
+        lease_on_reply(t, m->from, &a, local_now());
     }
 }
 
@@ -691,7 +691,7 @@ static void do_deliver(uint32_t k, bool keep)
 static void do_campaign(struct xreplica *r)
 {
     struct paxos_sink sink = sink_of(r);
-    struct turn t = {&r->px, &sink, local_now(), 0};
+    struct step_ctx t = {&r->px, &sink, local_now(), 0};
     w->campaigns += 1;
     if (r->px.role != PAXOS_FOLLOWER) election_step_down(&t, false);
     election_prepare(&t);
@@ -716,9 +716,9 @@ static void leases_load(void)
 {
     for (int i = 0; i < N; i++) {
         struct xreplica *r = &w->r[i];
-        r->px.ring = r->ring;
+        r->px.window = r->ring;
         memcpy(table[i].peer, r->lease, sizeof r->lease);
-        table[i].silent_until = r->silent_until;
+        table[i].no_promise_until = r->silent_until;
         table[i].incarnation = r->incarnation;
     }
 }
@@ -727,7 +727,7 @@ static void leases_store(void)
 {
     for (int i = 0; i < N; i++) {
         memcpy(w->r[i].lease, table[i].peer, sizeof w->r[i].lease);
-        w->r[i].silent_until = table[i].silent_until;
+        w->r[i].silent_until = table[i].no_promise_until;
     }
 }
 

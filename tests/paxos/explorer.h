@@ -40,7 +40,7 @@ struct xrecord {
 
 struct xreplica {
     struct paxos px;
-    struct paxos_slot ring[RING];
+    struct paxos_cell ring[RING];
     struct lease_peer lease[N + 1];
     uint64_t silent_until;
     uint32_t incarnation;

@@ -29,7 +29,7 @@ struct node {
     bool restarted; /* must wait for leases it granted */
     uint64_t now;
     struct paxos px;
-    struct paxos_slot ring[64];
+    struct paxos_cell ring[64];
     struct lease_table leases;
     char trace[16384];
     size_t length;
@@ -81,9 +81,9 @@ static inline void node_note_entry(struct node *n, const struct paxos_entry *e)
 {
     node_note(n, " [%llu b=%llu.%u", (unsigned long long)e->position,
               (unsigned long long)paxos_ballot_round(e->ballot), paxos_ballot_replica(e->ballot));
-    if (e->born != e->ballot)
-        node_note(n, " born=%llu.%u", (unsigned long long)paxos_ballot_round(e->born),
-                  paxos_ballot_replica(e->born));
+    if (e->origin != e->ballot)
+        node_note(n, " born=%llu.%u", (unsigned long long)paxos_ballot_round(e->origin),
+                  paxos_ballot_replica(e->origin));
     if (e->kind == PAXOS_NOOP)
         node_note(n, " noop]");
     else
@@ -178,9 +178,9 @@ static inline void node_init(struct node *n)
                               .leases = &n->leases,
                               .election_timeout_ns = NODE_TIMEOUT,
                               .preferred = n->preferred,
-                              .window_entries = n->window,
-                              .window_bytes = 1000,
-                              .retain_bytes = n->retain,
+                              .inflight_entries_max = n->window,
+                              .inflight_bytes_max = 1000,
+                              .retained_bytes_max = n->retain,
                               .config_id = n->config_id,
                               .value_of = node_value,
                               .config.count = (uint8_t)n->replicas};
@@ -212,7 +212,7 @@ static inline void node_step(struct node *n, struct paxos_event ev)
 {
     struct paxos_sink sink = node_sink(n);
     ev.now = n->now;
-    assert_true(paxos_ring_wanted(&n->px, &ev) <= 64);
+    assert_true(paxos_window_needed(&n->px, &ev) <= 64);
     paxos_step(&n->px, &ev, &sink);
     paxos_check(&n->px);
 }
@@ -273,23 +273,23 @@ static inline void node_hear(struct node *n, uint16_t peer)
 static inline void node_supported(struct node *n, uint16_t peer, uint64_t mark)
 {
     struct lease_heartbeat hb = lease_send(&n->leases, peer, n->now);
-    struct lease_answer a = {.incarnation = 1, .seq = hb.seq, .t_send = hb.t_send, .mark = mark};
-    lease_on_answer(&n->leases, peer, &a, n->now);
+    struct lease_reply a = {.incarnation = 1, .seq = hb.seq, .t_send = hb.t_send, .mark = mark};
+    lease_on_reply(&n->leases, peer, &a, n->now);
 }
 
 #define E(pos, b_, letter, base_pos, base_born)                                                    \
     {                                                                                              \
-        .position = pos, .ballot = b_, .born = b_, .base = {base_pos, base_born},                  \
+        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                  \
         .hash = (letter), .size = 10, .kind = PAXOS_DATA, .value = (void *)(uintptr_t)(letter)     \
     }
 #define CONFIG(pos, b_, letter, base_pos, base_born)                                               \
     {                                                                                              \
-        .position = pos, .ballot = b_, .born = b_, .base = {base_pos, base_born},                  \
+        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                  \
         .hash = (letter), .size = 10, .kind = PAXOS_CONFIG, .value = (void *)(uintptr_t)(letter)   \
     }
 #define NOOP(pos, b_)                                                                              \
     {                                                                                              \
-        .position = pos, .ballot = b_, .born = b_, .kind = PAXOS_NOOP                              \
+        .position = pos, .ballot = b_, .origin = b_, .kind = PAXOS_NOOP                              \
     }
 #define ENTRIES(...)                                                                               \
     .entries = (struct paxos_entry[]){__VA_ARGS__},                                                \
@@ -338,7 +338,7 @@ static inline void node_lead(struct node *n)
     uint16_t a = n->id == 1 ? 2 : 1, b = n->id == 3 ? 2 : 3;
     n->quiet = true;
     node_step(n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(n, PREVOTE_OK(.from = a, .ballot = n->px.trial));
+    node_recv(n, PREVOTE_OK(.from = a, .ballot = n->px.prevote_ballot));
     node_sync(n);
     node_recv(n, PROMISE(.from = a, .ballot = n->px.ballot, .mark = 7));
     node_sync(n);

@@ -120,10 +120,10 @@ static void dump(const struct cluster *c)
                 (unsigned long long)px->ballot, (unsigned long long)px->released,
                 (unsigned long long)px->floor, (unsigned long long)px->chosen,
                 (unsigned long long)px->streamed, (unsigned long long)px->last,
-                (unsigned long long)px->heard, (unsigned long long)px->follow,
+                (unsigned long long)px->known_chosen, (unsigned long long)px->followed_ballot,
                 (unsigned long long)px->synced, (unsigned long long)px->lsn,
                 (unsigned long long)px->opt.config_id.position,
-                (unsigned long long)px->opt.config_id.born, px->self, px->installing);
+                (unsigned long long)px->opt.config_id.origin, px->self, px->installing);
         for (int k = 0; k < px->opt.config.count; k++)
             fprintf(stderr, " %c%u", "vlw"[px->opt.config.member[k].role],
                     px -> opt.config.member[k].replica);

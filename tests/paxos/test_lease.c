@@ -13,7 +13,7 @@ TEST(a_grant_binds_until_it_runs_out)
     lease_init(&t, 1, 1, L, 5000, 100, true);
     assert_true(lease_allows(&t, 2, 100));
     struct lease_heartbeat hb = {.incarnation = 1, .seq = 1, .t_send = 5};
-    struct lease_answer a = lease_on_heartbeat(&t, 2, &hb, 200);
+    struct lease_reply a = lease_on_heartbeat(&t, 2, &hb, 200);
     assert_int_equal(a.t_send, 5);
     assert_false(lease_allows(&t, 2, 200 + L - 1));
     assert_true(lease_allows(&t, 3, 200));
@@ -34,8 +34,8 @@ TEST(support_counts_from_sending_less_the_drift_of_two_clocks)
     struct lease_table t;
     lease_init(&t, 1, 1, L, 5000, 0, true);
     struct lease_heartbeat hb = lease_send(&t, 2, 1000);
-    struct lease_answer a = {.incarnation = 1, .seq = hb.seq, .t_send = hb.t_send, .mark = 9};
-    lease_on_answer(&t, 2, &a, 500000);
+    struct lease_reply a = {.incarnation = 1, .seq = hb.seq, .t_send = hb.t_send, .mark = 9};
+    lease_on_reply(&t, 2, &a, 500000);
     assert_int_equal(lease_supported_until(&t, 2, 9), 1000 + L - L / 100);
     assert_int_equal(lease_supported_until(&t, 2, 8), 0);
 }
@@ -45,16 +45,16 @@ TEST(answers_to_what_was_never_sent_are_not_believed)
     struct lease_table t;
     lease_init(&t, 1, 3, L, 5000, 0, true);
     struct lease_heartbeat hb = lease_send(&t, 2, 1000);
-    struct lease_answer future = {.incarnation = 1, .seq = hb.seq + 1, .t_send = 1000, .mark = 9};
-    struct lease_answer ahead = {.incarnation = 1, .seq = hb.seq, .t_send = 5000, .mark = 9};
-    struct lease_answer former = {.incarnation = 1,
+    struct lease_reply future = {.incarnation = 1, .seq = hb.seq + 1, .t_send = 1000, .mark = 9};
+    struct lease_reply ahead = {.incarnation = 1, .seq = hb.seq, .t_send = 5000, .mark = 9};
+    struct lease_reply former = {.incarnation = 1,
                                   .seq = 2ull << 32 | 1,
                                   .t_send = 900,
                                   .mark = 9}; /* to my last incarnation */
-    lease_on_answer(&t, 2, &future, 2000);
-    lease_on_answer(&t, 2, &ahead, 2000);
-    lease_on_answer(&t, 2, &former, 2000);
-    lease_on_answer(&t, 999, &former, 2000);
+    lease_on_reply(&t, 2, &future, 2000);
+    lease_on_reply(&t, 2, &ahead, 2000);
+    lease_on_reply(&t, 2, &former, 2000);
+    lease_on_reply(&t, 999, &former, 2000);
     assert_int_equal(lease_supported_until(&t, 2, 9), 0);
 }
 
@@ -65,13 +65,13 @@ TEST(leases_go_on_when_heartbeats_marks_and_incarnations_pass_32_bits)
         lease_init(&leader, 1, life, L, 5000, 0, true);
         lease_init(&follower, 2, life, L, 5000, 0, true);
         follower.peer[1].incarnation = life - 1;
-        leader.peer[2].seq = follower.peer[1].lost = UINT32_MAX - 2;
+        leader.peer[2].seq = follower.peer[1].groups_taken = UINT32_MAX - 2;
         for (uint64_t now = L; now < 6 * L; now += L) {
             uint64_t old_mark = lease_mark(&follower, 1);
-            lease_lost(&follower, 1);
+            lease_note_group_taken(&follower, 1);
             struct lease_heartbeat hb = lease_send(&leader, 2, now);
-            struct lease_answer a = lease_on_heartbeat(&follower, 1, &hb, now);
-            lease_on_answer(&leader, 2, &a, now);
+            struct lease_reply a = lease_on_heartbeat(&follower, 1, &hb, now);
+            lease_on_reply(&leader, 2, &a, now);
             assert_true(lease_supported_until(&leader, 2, lease_mark(&follower, 1)) > now);
             assert_int_equal(lease_supported_until(&leader, 2, old_mark), 0);
             assert_int_equal(lease_supported_until(&leader, 2, 0), 0);
@@ -86,7 +86,7 @@ TEST(a_heartbeat_of_an_ended_incarnation_earns_nothing)
     struct lease_heartbeat young = {.incarnation = 5, .seq = 1, .t_send = 1},
                            old = {.incarnation = 4, .seq = 9, .t_send = 1};
     (void)lease_on_heartbeat(&t, 2, &young, 100);
-    struct lease_answer a = lease_on_heartbeat(&t, 2, &old, 100 + L);
+    struct lease_reply a = lease_on_heartbeat(&t, 2, &old, 100 + L);
     assert_int_equal(a.seq, 0);
     assert_true(lease_allows(&t, 2, 100 + L));
 }
@@ -96,7 +96,7 @@ TEST(taking_a_group_away_changes_the_mark)
     struct lease_table t;
     lease_init(&t, 1, 1, L, 5000, 0, true);
     uint64_t mark = lease_mark(&t, 2);
-    lease_lost(&t, 2);
+    lease_note_group_taken(&t, 2);
     assert_int_not_equal(lease_mark(&t, 2), mark);
     assert_int_equal(lease_mark(&t, 3), mark);
 }

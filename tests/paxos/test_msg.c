@@ -14,13 +14,13 @@ static struct paxos_message sample(struct paxos_entry *e)
 {
     e[0] = (struct paxos_entry){.position = 300,
                                 .ballot = paxos_ballot_make(1u << 30, 7),
-                                .born = paxos_ballot_make(5, 2),
+                                .origin = paxos_ballot_make(5, 2),
                                 .base = {299, paxos_ballot_make(5, 2)},
                                 .hash = 0x1234567890abcdef,
                                 .size = 5,
                                 .kind = PAXOS_DATA,
                                 .value = "hello"};
-    e[1] = (struct paxos_entry){.position = 301, .ballot = 9, .born = 9, .kind = PAXOS_NOOP};
+    e[1] = (struct paxos_entry){.position = 301, .ballot = 9, .origin = 9, .kind = PAXOS_NOOP};
     return (struct paxos_message){.type = PAXOS_PROMISE,
                                   .flags = PAXOS_F_LEASE,
                                   .from = 3,
@@ -50,8 +50,8 @@ TEST(a_message_is_read_back_as_it_was_written)
     assert_int_equal(read.entry_count, 2);
     for (int i = 0; i < 2; i++) {
         assert_true(r[i].position == e[i].position && r[i].ballot == e[i].ballot &&
-                    r[i].born == e[i].born);
-        assert_true(r[i].base.position == e[i].base.position && r[i].base.born == e[i].base.born);
+                    r[i].origin == e[i].origin);
+        assert_true(r[i].base.position == e[i].base.position && r[i].base.origin == e[i].base.origin);
         assert_true(r[i].hash == e[i].hash && r[i].size == e[i].size && r[i].kind == e[i].kind &&
                     !r[i].value);
     }

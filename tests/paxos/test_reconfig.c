@@ -61,7 +61,7 @@ TEST(a_config_entry_that_does_not_decode_is_hostile)
     NODE(n, .id = 1, .config = 'a');
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), ENTRIES(CONFIG(1, B(1, 2), 'Z', 0, 0))));
     EXPECT_TRACE(&n, "release Z\n");
-    assert_int_equal(paxos_stats(&n.px)->hostile, 1);
+    assert_int_equal(paxos_stats(&n.px)->malformed, 1);
     node_end(&n);
 }
 
@@ -93,7 +93,7 @@ TEST(nothing_is_proposed_above_an_unchosen_configuration)
                      "send 2->3 commit b=1.2 chosen=3 config=3\n"
                      "send 2->4 commit b=1.2 chosen=3 config=3\n");
     assert_int_equal(paxos_config(&n.px)->member[0].replica, 2);
-    assert_true(paxos_config_id(&n.px).position == 3 && paxos_config_id(&n.px).born == B(1, 2));
+    assert_true(paxos_config_id(&n.px).position == 3 && paxos_config_id(&n.px).origin == B(1, 2));
     assert_true(paxos_can_propose(&n.px, 1) && paxos_can_reconfigure(&n.px));
 
     /* Above it 3 or 4 are needed: what 1, which left, says counts no more. */
@@ -179,7 +179,7 @@ TEST(a_configuration_on_another_base_changes_nothing)
     node_sync(&n);
     n.now += NODE_LEASE;
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(&n, PREVOTE_OK(.from = 4, .ballot = n.px.trial));
+    node_recv(&n, PREVOTE_OK(.from = 4, .ballot = n.px.prevote_ballot));
     node_sync(&n);
     node_forget_trace(&n);
     node_recv(&n, PROMISE(.from = 4, .ballot = n.px.ballot, .config = 4));
@@ -219,7 +219,7 @@ TEST(a_leader_that_adopted_a_configuration_asks_its_members_before_it_goes_on)
     node_sync(&n);
     n.now += NODE_LEASE;
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(&n, PREVOTE_OK(.from = 1, .ballot = n.px.trial));
+    node_recv(&n, PREVOTE_OK(.from = 1, .ballot = n.px.prevote_ballot));
     node_sync(&n);
     node_forget_trace(&n);
     node_recv(&n, PROMISE(.from = 1, .ballot = n.px.ballot,
@@ -268,7 +268,7 @@ TEST(a_member_that_is_ahead_of_an_adopted_configuration_helps_to_choose_it)
     node_sync(&n);
     n.now += NODE_LEASE;
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(&n, PREVOTE_OK(.from = 1, .ballot = n.px.trial));
+    node_recv(&n, PREVOTE_OK(.from = 1, .ballot = n.px.prevote_ballot));
     node_sync(&n);
     node_recv(&n, PROMISE(.from = 1, .ballot = n.px.ballot));
     node_sync(&n);
@@ -331,8 +331,8 @@ TEST(a_replica_behind_its_own_configuration_neither_switches_back_nor_leads)
 {
     NODE(n, .id = 4, .config = 'b', .config_id = ID(3, B(1, 2)));
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(&n, PREVOTE_OK(.from = 2, .ballot = n.px.trial, .config = 3));
-    node_recv(&n, PREVOTE_OK(.from = 3, .ballot = n.px.trial, .config = 3));
+    node_recv(&n, PREVOTE_OK(.from = 2, .ballot = n.px.prevote_ballot, .config = 3));
+    node_recv(&n, PREVOTE_OK(.from = 3, .ballot = n.px.prevote_ballot, .config = 3));
     assert_int_equal(paxos_role(&n.px), PAXOS_PRECANDIDATE);
     node_forget_trace(&n);
     node_recv(&n, LEARN(.from = 2, .chosen = 4, .config = 3,
@@ -454,7 +454,7 @@ TEST(a_leader_that_becomes_a_learner_steps_down)
     NODE(n, .id = 1, .config = 'g');
     n.quiet = true;
     node_step(&n, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(&n, PREVOTE_OK(.from = 4, .ballot = n.px.trial));
+    node_recv(&n, PREVOTE_OK(.from = 4, .ballot = n.px.prevote_ballot));
     node_sync(&n);
     node_recv(&n, PROMISE(.from = 4, .ballot = n.px.ballot, .mark = 7));
     node_sync(&n);
@@ -535,7 +535,7 @@ TEST(a_witness_votes_and_never_campaigns)
 
     NODE(l, .id = 1, .config = 'f');
     node_step(&l, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(&l, PREVOTE_OK(.from = 3, .ballot = l.px.trial));
+    node_recv(&l, PREVOTE_OK(.from = 3, .ballot = l.px.prevote_ballot));
     node_sync(&l);
     node_recv(&l, PROMISE(.from = 3, .ballot = l.px.ballot, .mark = 7));
     node_sync(&l);
@@ -553,13 +553,13 @@ TEST(what_only_a_witness_has_is_learned_from_it)
     NODE(l, .id = 2, .config = 'f');
     node_step(&l, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     node_forget_trace(&l);
-    node_recv(&l, NACK(.from = 3, .ballot = l.px.trial, .promised = B(1, 1), .position = 1,
+    node_recv(&l, NACK(.from = 3, .ballot = l.px.prevote_ballot, .promised = B(1, 1), .position = 1,
                        .chosen = 1, .flags = PAXOS_F_BEHIND));
     EXPECT_TRACE(&l, "send 2->3 fetch at=1\n"
                      "role follower leader=0\n");
     node_recv(&l, LEARN(.from = 3, .chosen = 1, ENTRIES(E(1, B(1, 1), 'A', 0, 0))));
     node_step(&l, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
-    node_recv(&l, PREVOTE_OK(.from = 3, .ballot = l.px.trial));
+    node_recv(&l, PREVOTE_OK(.from = 3, .ballot = l.px.prevote_ballot));
     node_sync(&l);
     node_recv(&l, PROMISE(.from = 3, .ballot = l.px.ballot, .chosen = 1, .mark = 7,
                           ENTRIES(E(2, B(1, 1), 'B', 1, B(1, 1)))));

@@ -673,7 +673,7 @@ TEST(a_quiet_group_needs_no_ticks_but_for_leases_and_writes_its_watermark_once)
     node_recv(&n, COMMIT(.from = 1, .ballot = B(1, 1), .chosen = 1));
     node_forget_trace(&n);
     assert_int_equal(paxos_deadline(&n.px), n.now + NODE_TIMEOUT / 4);
-    assert_false(paxos_rests(&n.px, n.now));
+    assert_false(paxos_is_quiescent(&n.px, n.now));
     node_tick(&n, 250);
     EXPECT_TRACE(&n, "append chosen 1\n");
     node_tick(&n, 250);
@@ -691,12 +691,12 @@ TEST(a_quiet_group_rests_until_a_node_falls_silent)
     node_recv(&f,
               ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(NOOP(1, B(1, 1)), NOOP(2, B(1, 1)))));
     node_sync(&f);
-    assert_int_equal(paxos_ring_least(&f.px), 2);
+    assert_int_equal(paxos_window_min(&f.px), 2);
     node_recv(&f, COMMIT(.from = 1, .ballot = B(1, 1), .chosen = 2));
     node_tick(&f, 250);
-    assert_int_equal(paxos_ring_least(&f.px), 1);
-    assert_true(paxos_rests(&f.px, f.now));
-    assert_false(paxos_rests(&f.px, f.now + NODE_TIMEOUT));
+    assert_int_equal(paxos_window_min(&f.px), 1);
+    assert_true(paxos_is_quiescent(&f.px, f.now));
+    assert_false(paxos_is_quiescent(&f.px, f.now + NODE_TIMEOUT));
     node_end(&f);
 
     NODE(n, .id = 1, .replicas = 3);
@@ -705,10 +705,10 @@ TEST(a_quiet_group_rests_until_a_node_falls_silent)
     node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = 1, .chosen = 1, .mark = 7));
     node_recv(&n, ACCEPTED(.from = 3, .ballot = B(1, 1), .position = 1, .chosen = 1, .mark = 7));
     node_tick(&n, 250);
-    assert_true(paxos_rests(&n.px, n.now));
-    assert_false(paxos_rests(&n.px, n.now + NODE_LEASE));
+    assert_true(paxos_is_quiescent(&n.px, n.now));
+    assert_false(paxos_is_quiescent(&n.px, n.now + NODE_LEASE));
     node_propose(&n, 'A');
-    assert_false(paxos_rests(&n.px, n.now));
+    assert_false(paxos_is_quiescent(&n.px, n.now));
     node_end(&n);
 }
 
@@ -931,7 +931,7 @@ TEST(messages_that_no_member_would_send_are_counted_and_change_nothing)
         ACCEPT(.from = 2, .ballot = b, .position = 1,
                ENTRIES(E(2, b, 'A', 2, b))), /* stands on itself */
         ACCEPT(.from = 2, .ballot = b, .position = 1,
-               ENTRIES({.position = 2, .ballot = b, .born = b, .kind = 9})),
+               ENTRIES({.position = 2, .ballot = b, .origin = b, .kind = 9})),
         ACCEPT(.from = 2, .ballot = b, .position = UINT64_MAX),
         PREPARE(.from = 2, .ballot = B(1ull << 47, 2)), /* would end the ballots */
         COMMIT(.from = 2, .ballot = B(9, 3), .chosen = 5),
@@ -942,11 +942,11 @@ TEST(messages_that_no_member_would_send_are_counted_and_change_nothing)
         RESIGNED(.from = 2, .ballot = B(9, 3)),
     };
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        uint64_t count = paxos_stats(&n.px)->hostile;
+        uint64_t count = paxos_stats(&n.px)->malformed;
         n.quiet = true;
         node_recv(&n, bad[i]);
         n.quiet = false;
-        if (paxos_stats(&n.px)->hostile != count + 1)
+        if (paxos_stats(&n.px)->malformed != count + 1)
             fail_msg("message %zu was not counted as hostile", i);
         if (n.px.role != before.role || n.px.promised != before.promised ||
             n.px.last != before.last || n.px.lsn != before.lsn)

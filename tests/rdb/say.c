@@ -29,8 +29,8 @@ static bool say(void *ctx, const struct rdb_command *c)
     (void)ctx;
     if (c->count) printf("*%u\r\n", c->count);
     for (uint32_t i = 0; i < c->count; i++) {
-        printf("$%zu\r\n", c->word[i].size);
-        (void)fwrite(c->word[i].data, 1, c->word[i].size, stdout);
+        printf("$%zu\r\n", c->arg[i].size);
+        (void)fwrite(c->arg[i].data, 1, c->arg[i].size, stdout);
         (void)fputs("\r\n", stdout);
     }
     return true;
@@ -38,7 +38,7 @@ static bool say(void *ctx, const struct rdb_command *c)
 
 static bool count(void *ctx, const struct rdb_command *c)
 {
-    for (uint32_t i = 0; i < c->count; i++) *(uint64_t *)ctx += c->word[i].size;
+    for (uint32_t i = 0; i < c->count; i++) *(uint64_t *)ctx += c->arg[i].size;
     return true;
 }
 
@@ -46,7 +46,7 @@ static bool count(void *ctx, const struct rdb_command *c)
 static bool try(struct bytes in, uint8_t *wall)
 {
     uint64_t bytes = 0;
-    struct rdb_reading r = {.take = count, .ctx = &bytes};
+    struct rdb_reading r = {.on_command = count, .ctx = &bytes};
     uint8_t *at = wall - in.size;
     memcpy(at, in.data, in.size);
     bool good = rdb_read(bytes_of(at, in.size), &r);
@@ -79,7 +79,7 @@ int main(int argc, char **argv)
 {
     bool hurts = argc == 3 && strcmp(argv[1], "--hurt") == 0;
     struct buf file = read_file(argv[argc - 1]);
-    struct rdb_reading r = {.take = say, .now_ms = (int64_t)time(NULL) * 1000};
+    struct rdb_reading r = {.on_command = say, .now_ms = (int64_t)time(NULL) * 1000};
     int status = 0;
     if (hurts) {
         status = hurt(&file);

@@ -69,7 +69,7 @@ static void resolve(struct world *w, struct script_engine *e, struct resp_args *
     if (!bytes_equal_nocase(v[0], "script")) return;
     bool known =
         args->count == 2 || bytes_equal_nocase(v[2], "sync") || bytes_equal_nocase(v[2], "async");
-    if (bytes_equal_nocase(v[1], "flush") && known) script_engine_forget(e);
+    if (bytes_equal_nocase(v[1], "flush") && known) script_engine_cache_clear(e);
     for (uint32_t i = 2; i < args->count && bytes_equal_nocase(v[1], "exists"); i++)
         v[i] = script_engine_body(e, v[i], &body) ? BYTES("+") : BYTES("-");
 }

@@ -71,7 +71,7 @@ static void check_limits(struct session *s, const struct command *c, const struc
     }
     if (!world_try(&s->world, a, tight_limits(&s->grammar), &s->other_reply)) {
         s->stats->interrupted++;
-    } else if (done && !(c->flags & CMD_WALK) && !strstr(c->name, "scan") &&
+    } else if (done && !(c->flags & CMD_SCANS_KEYSPACE) && !strstr(c->name, "scan") &&
                !bytes_equal(buf_bytes(&s->reply), buf_bytes(&s->other_reply))) {
         grammar_print(a);
         fail_msg("this request has another reply under tight limits");
@@ -124,8 +124,8 @@ void session_run(struct bytes choices, struct session_stats *stats)
     world_init(&s.world);
     s.world.scripts = script_engine_runner(engine);
     s.world.limits = usual;
-    if (grammar_one_in(&s.grammar, 4)) assert_true(events_parse(BYTES("KEA"), &s.world.events));
-    while (reader_left(&s.grammar.choices) && !s.grammar.choices.bad) step(&s);
+    if (grammar_one_in(&s.grammar, 4)) assert_true(notify_parse_flags(BYTES("KEA"), &s.world.events));
+    while (reader_remaining(&s.grammar.choices) && !s.grammar.choices.bad) step(&s);
     buf_deinit(&s.payload), buf_deinit(&s.reply), buf_deinit(&s.other_reply);
     world_deinit(&s.world);
     grammar_deinit(&s.grammar);

@@ -12,7 +12,7 @@ TEST(a_bit_of_a_long_string_costs_its_piece)
     assert_int_equal(world_rows(&w, KEYS_SUB), 1);
     EXPECT_RUN(&w, "strlen a", "10000001");
     EXPECT_RUN(&w, "setbit a 3 1", "0");
-    assert_true(w.effects.size < 2 * CONTENT_PIECE);
+    assert_true(w.effects.size < 2 * STRING_VALUE_CHUNK);
     assert_int_equal(world_rows(&w, KEYS_SUB), 2);
     EXPECT_RUN(&w, "getbit a 80000007", "1");
     EXPECT_RUN(&w, "getbit a 80000006", "0");
@@ -55,7 +55,7 @@ TEST(a_field_may_lie_over_two_pieces_and_each_is_written_once)
     EXPECT_RUN(&w, "setrange a 300000 x", "300001");
     EXPECT_RUN(&w, "bitfield a set i64 524270 -2 incrby i64 524270 1 get i64 524270",
                "[0, -1, -1]");
-    assert_true(w.effects.size < 3 * CONTENT_PIECE);
+    assert_true(w.effects.size < 3 * STRING_VALUE_CHUNK);
     EXPECT_RUN(&w, "bitcount a 0 200000", "64");
     EXPECT_RUN(&w, "bitpos a 1", "524270");
     EXPECT_RUN(&w, "bitpos a 0 524270 -1 bit", "524334");

@@ -68,7 +68,7 @@ static void boot(struct world *w)
                                                     .replicas = 3,
                                                     .next_group = GROUPS,
                                                     .next_node = 4,
-                                                    .grace_ms = 1000,
+                                                    .dead_node_timeout_ms = 1000,
                                                     .moves_max = 4}},
                     &row[0]);
     for (uint16_t i = 1; i <= 3; i++) {
@@ -154,7 +154,7 @@ TEST(a_new_disk_at_the_address_of_a_live_node_is_refused_and_of_a_dead_one_takes
     EXPECT_BEGINS(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z", "INUSE");
     EXPECT_RUN(&w, "synod map state 2 4", "OK"); /* DOWN */
     EXPECT_RUN(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z", "4");
-    assert_int_equal(node_of(&w, 2).state, RING_NODE_GONE);
+    assert_int_equal(node_of(&w, 2).state, RING_NODE_DEAD);
     assert_int_equal(node_of(&w, 2).disk, 102);
     EXPECT_RUN(&w, "synod map join 999 100 10.0.0.2:17000 10.0.0.2:7000 \"\" z",
                "4"); /* said twice: it stays the heir */
@@ -230,7 +230,7 @@ TEST(nothing_is_drained_that_a_group_needs_for_its_majority)
     EXPECT_BEGINS(&w, "synod node drain 2", "REFUSED node 2 is down");
     EXPECT_BEGINS(&w, "synod node remove 1", "REFUSED node 1 still holds 2 replicas");
     EXPECT_BEGINS(&w, "synod node remove 2", "TRYAGAIN node 2 is given up; its 2 replicas");
-    assert_int_equal(node_of(&w, 2).state, RING_NODE_GONE);
+    assert_int_equal(node_of(&w, 2).state, RING_NODE_DEAD);
     world_deinit(&w);
 }
 
@@ -302,7 +302,7 @@ TEST(a_split_gives_out_an_id_and_the_slots_change_hands_when_it_is_made)
     EXPECT_BEGINS(&w, "synod group split 1 8192", "ERR group 1 has slots 8192 to 16383");
     EXPECT_RUN(&w, "synod group split 1 9000", "2");
     assert_int_equal(group_of(&w, 1).slot_hi, 16384);
-    assert_int_equal(group_of(&w, 2).state, RING_GROUP_BORN);
+    assert_int_equal(group_of(&w, 2).state, RING_GROUP_CREATING);
     EXPECT_RUN(&w, "synod map born 1 9001", "OK"); /* not the split that was asked for */
     assert_false(w.wrote);
     EXPECT_RUN(&w, "synod map born 1 9000", "OK");

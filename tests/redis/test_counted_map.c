@@ -19,7 +19,7 @@ struct twin {
     size_t count;
     struct map rows; /* id -> struct buf */
     struct buf head; /* as elements_put wrote it */
-    struct elements_rows at;
+    struct counted_map_rows at;
     struct view view;
     bool sequence, growing, prefix;
     uint64_t next; /* of keys that rise */
@@ -29,7 +29,7 @@ static enum view_result get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct twin *t = ctx;
     uint64_t id;
-    assert_true(elements_row_id(key, &id));
+    assert_true(counted_map_row_id(key, &id));
     struct buf *row = map_get(&t->rows, id);
     if (!row) return VIEW_ABSENT;
     *value = buf_bytes(row);
@@ -49,7 +49,7 @@ static void apply(struct twin *t)
     struct effect e;
     while (effects_next(&r, &e) == 1) {
         uint64_t id;
-        assert_true(elements_row_id(e.key, &id));
+        assert_true(counted_map_row_id(e.key, &id));
         row_free(map_remove(&t->rows, id));
         if (e.op != EFFECT_PUT) continue;
         struct buf *row = mem_alloc(sizeof *row);
@@ -58,24 +58,24 @@ static void apply(struct twin *t)
     }
 }
 
-static void begin(struct twin *t, struct elements *e)
+static void begin(struct twin *t, struct counted_map *e)
 {
     struct reader r = reader_of(buf_bytes(&t->head));
     struct view_source source = {.get = get, .ctx = t};
     view_begin(&t->view, &source, 0, 1, 77, 0, 16384);
     t->at.view = &t->view;
     t->at.changed = (struct map){0};
-    assert_true(elements_get(e, &t->at, &r));
+    assert_true(counted_map_decode(e, &t->at, &r));
     assert_int_equal(e->count, t->count);
 }
 
-static void end(struct twin *t, struct elements *e)
+static void end(struct twin *t, struct counted_map *e)
 {
     struct buf head = {0};
-    elements_put(e, &head);
-    elements_write(&t->at);
-    elements_deinit(e);
-    elements_rows_deinit(&t->at);
+    counted_map_encode(e, &head);
+    counted_map_write(&t->at);
+    counted_map_deinit(e);
+    counted_map_rows_deinit(&t->at);
     buf_deinit(&t->head);
     t->head = head;
     apply(t);
@@ -84,7 +84,7 @@ static void end(struct twin *t, struct elements *e)
 static void random_bytes(struct twin *t, struct buf *out)
 {
     size_t size = prng_below(&t->random, 30);
-    if (prng_chance(&t->random, 10000)) size = prng_below(&t->random, 3 * ELEMENTS_RUN);
+    if (prng_chance(&t->random, 10000)) size = prng_below(&t->random, 3 * COUNTED_MAP_LEAF_BYTES);
     if (t->prefix) buf_printf(out, "%0150d", 7);
     for (size_t i = 0; i < size; i++) buf_u8(out, (uint8_t)prng_below(&t->random, 4));
 }
@@ -103,15 +103,15 @@ static void twin_insert(struct twin *t, size_t at, struct buf key, struct buf va
     t->count++;
 }
 
-static void put(struct twin *t, struct elements *e)
+static void put(struct twin *t, struct counted_map *e)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct buf key = {0}, value = {0};
     random_bytes(t, &value);
     size_t at = prng_below(&t->random, t->count + 1);
     if (t->sequence) {
         if (prng_chance(&t->random, 500000)) at = prng_chance(&t->random, 500000) ? 0 : t->count;
-        assert_int_equal(elements_at(e, at, &p), at < t->count);
+        assert_int_equal(counted_map_at(e, at, &p), at < t->count);
     } else {
         if (t->next && prng_chance(&t->random, 500000))
             buf_printf(&key, "%09d", (int)t->next++);
@@ -119,40 +119,40 @@ static void put(struct twin *t, struct elements *e)
             random_bytes(t, &key);
         at = twin_place(t, buf_bytes(&key));
         bool there = at < t->count && bytes_equal(buf_bytes(&t->items[at].key), buf_bytes(&key));
-        assert_int_equal(elements_find(e, buf_bytes(&key), &p), there);
+        assert_int_equal(counted_map_find(e, buf_bytes(&key), &p), there);
         assert_int_equal(p.rank, at);
         if (there) {
             assert_true(bytes_equal(p.value, buf_bytes(&t->items[at].value)));
-            assert_true(elements_replace(e, &p, buf_bytes(&value)));
+            assert_true(counted_map_replace(e, &p, buf_bytes(&value)));
             buf_deinit(&t->items[at].value);
             buf_deinit(&key);
             t->items[at].value = value;
             return;
         }
     }
-    assert_true(elements_insert(e, &p, buf_bytes(&key), buf_bytes(&value)));
+    assert_true(counted_map_insert(e, &p, buf_bytes(&key), buf_bytes(&value)));
     twin_insert(t, at, key, value);
 }
 
-static void append(struct twin *t, struct elements *e)
+static void append(struct twin *t, struct counted_map *e)
 {
-    struct elements_place p;
-    assert_false(elements_at(e, t->count, &p));
+    struct counted_map_cursor p;
+    assert_false(counted_map_at(e, t->count, &p));
     for (uint64_t n = prng_below(&t->random, 20); n && t->count < TWIN_MAX; n--) {
         struct buf value = {0};
         random_bytes(t, &value);
-        assert_true(elements_append(e, &p, (struct bytes){0}, buf_bytes(&value)));
+        assert_true(counted_map_append(e, &p, (struct bytes){0}, buf_bytes(&value)));
         twin_insert(t, t->count, (struct buf){0}, value);
     }
 }
 
-static void take(struct twin *t, struct elements *e)
+static void take(struct twin *t, struct counted_map *e)
 {
     size_t most = prng_chance(&t->random, 50000) ? t->count : 3;
     size_t n = 1 + prng_below(&t->random, most < t->count ? most : t->count);
     size_t from = prng_below(&t->random, t->count - n + 1);
     if (prng_chance(&t->random, 300000)) from = prng_chance(&t->random, 500000) ? 0 : t->count - n;
-    assert_true(elements_remove(e, from, n));
+    assert_true(counted_map_remove(e, from, n));
     for (size_t i = from; i < from + n; i++) {
         buf_deinit(&t->items[i].key);
         buf_deinit(&t->items[i].value);
@@ -161,33 +161,33 @@ static void take(struct twin *t, struct elements *e)
     memmove(&t->items[from], &t->items[from + n], (t->count - from) * sizeof t->items[0]);
 }
 
-static void expect(const struct twin *t, const struct elements_place *p, size_t at)
+static void expect(const struct twin *t, const struct counted_map_cursor *p, size_t at)
 {
     assert_int_equal(p->rank, at);
     assert_true(bytes_equal(p->key, buf_bytes(&t->items[at].key)));
     assert_true(bytes_equal(p->value, buf_bytes(&t->items[at].value)));
 }
 
-static void look(struct twin *t, struct elements *e)
+static void look(struct twin *t, struct counted_map *e)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint64_t runs;
-    assert_true(elements_sound(e, &runs));
+    assert_true(counted_map_is_valid(e, &runs));
     assert_int_equal(runs, t->rows.count);
     size_t from = prng_below(&t->random, t->count + 1), at = from;
-    assert_int_equal(elements_at(e, from, &p), from < t->count);
-    for (bool more = at < t->count; more && at < from + 100; more = elements_next(e, &p), at++)
+    assert_int_equal(counted_map_at(e, from, &p), from < t->count);
+    for (bool more = at < t->count; more && at < from + 100; more = counted_map_next(e, &p), at++)
         expect(t, &p, at);
     if (at < from + 100) assert_int_equal(at, t->count);
-    (void)elements_at(e, from, &p);
-    for (at = from; elements_previous(e, &p) && at + 100 > from; at--) expect(t, &p, at - 1);
+    (void)counted_map_at(e, from, &p);
+    for (at = from; counted_map_prev(e, &p) && at + 100 > from; at--) expect(t, &p, at - 1);
     if (at + 100 > from) assert_int_equal(at, 0);
     if (t->sequence) return;
 
     struct buf key = {0};
     random_bytes(t, &key);
     at = twin_place(t, buf_bytes(&key));
-    assert_int_equal(elements_from(e, buf_bytes(&key), &p), at < t->count);
+    assert_int_equal(counted_map_seek(e, buf_bytes(&key), &p), at < t->count);
     assert_int_equal(p.rank, at);
     if (at < t->count) expect(t, &p, at);
     buf_deinit(&key);
@@ -196,14 +196,14 @@ static void look(struct twin *t, struct elements *e)
 static void twin_run(uint64_t seed, uint32_t commands)
 {
     struct twin *t = mem_zalloc(sizeof *t);
-    struct elements e = {0};
+    struct counted_map e = {0};
     prng_init(&t->random, seed);
     view_init(&t->view);
     t->sequence = seed % 3 == 0;
     t->next = seed % 3 == 1;
     t->prefix = seed % 4 == 3;
-    if (seed % 5 == 0) t->at.last = UINT32_MAX - 100;
-    elements_put(&e, &t->head);
+    if (seed % 5 == 0) t->at.last_id = UINT32_MAX - 100;
+    counted_map_encode(&e, &t->head);
     for (uint32_t i = 0; i < commands; i++) {
         if (t->count == 0) t->growing = true;
         if (t->count > TWIN_MAX / 2 || prng_chance(&t->random, 2000)) t->growing = false;
@@ -220,10 +220,10 @@ static void twin_run(uint64_t seed, uint32_t commands)
         begin(t, &e);
         look(t, &e);
         assert_int_equal(t->view.effects.size, 0);
-        elements_rows_deinit(&t->at);
+        counted_map_rows_deinit(&t->at);
     }
     begin(t, &e);
-    assert_true(elements_remove(&e, 0, t->count));
+    assert_true(counted_map_remove(&e, 0, t->count));
     end(t, &e);
     assert_int_equal(t->rows.count, 0);
 
@@ -246,12 +246,12 @@ TEST(row_keys_sort_by_id_and_short_ids_keep_their_four_bytes)
     struct buf key = {0}, before = {0};
     for (size_t i = 0; i < sizeof ids / sizeof *ids; i++) {
         uint64_t id;
-        elements_row_key(&key, 7, 77, ids[i]);
+        counted_map_row_key(&key, 7, 77, ids[i]);
         assert_int_equal(key.size, KEYS_SUB_HEAD + (ids[i] > UINT32_MAX ? 12 : 4));
-        assert_true(elements_row_id(buf_bytes(&key), &id));
+        assert_true(counted_map_row_id(buf_bytes(&key), &id));
         assert_int_equal(id, ids[i]);
         assert_true(bytes_compare(buf_bytes(&before), buf_bytes(&key)) < 0);
-        elements_row_key(&before, 7, 77, ids[i]);
+        counted_map_row_key(&before, 7, 77, ids[i]);
     }
     buf_deinit(&key), buf_deinit(&before);
 }

@@ -11,10 +11,10 @@ static double between(struct prng *r, double low, double high)
     return low + (high - low) * (double)(prng_u64(r) >> 11) * 0x1p-53;
 }
 
-static bool covered(const struct earth_shape *s, uint64_t score)
+static bool covered(const struct geohash_shape *s, uint64_t score)
 {
-    struct earth_range ranges[EARTH_RANGES];
-    unsigned n = earth_cover(s, ranges);
+    struct geohash_range ranges[GEOHASH_RANGES_MAX];
+    unsigned n = geohash_cover(s, ranges);
     bool in = false;
     for (unsigned i = 0; i < n; i++) {
         assert_true(ranges[i].from < ranges[i].to && (!i || ranges[i - 1].to < ranges[i].from));
@@ -32,19 +32,19 @@ TEST(whatever_lies_in_a_shape_is_covered)
     prng_init(&r, 1);
     for (int i = 0; i < 300000; i++) {
         double size = pow(10, between(&r, 0, 7.5)), near = size / 111000;
-        struct earth_shape s = {.center = {between(&r, -180, 180),
-                                           between(&r, -EARTH_LATITUDE_MAX, EARTH_LATITUDE_MAX)},
+        struct geohash_shape s = {.center = {between(&r, -180, 180),
+                                           between(&r, -GEOHASH_LATITUDE_MAX, GEOHASH_LATITUDE_MAX)},
                                 .box = i % 2,
                                 .radius = size,
                                 .width = size * between(&r, 0, 4),
                                 .height = size * between(&r, 0, 4)};
         if (i % 3 == 0) s.center.longitude = i % 4 < 2 ? 180 : -180;
-        struct earth_point p = {s.center.longitude + between(&r, -near, near) * (i % 5 ? 1 : 20),
+        struct geohash_point p = {s.center.longitude + between(&r, -near, near) * (i % 5 ? 1 : 20),
                                 s.center.latitude + between(&r, -near, near)};
         p.longitude = remainder(p.longitude, 360);
-        if (fabs(p.latitude) > EARTH_LATITUDE_MAX) continue;
-        uint64_t score = earth_encode(p, EARTH_LATITUDE_MAX);
-        if (!earth_has(&s, earth_decode(score), &distance)) continue;
+        if (fabs(p.latitude) > GEOHASH_LATITUDE_MAX) continue;
+        uint64_t score = geohash_encode(p, GEOHASH_LATITUDE_MAX);
+        if (!geohash_shape_contains(&s, geohash_decode(score), &distance)) continue;
         inside++;
         assert_true(covered(&s, score));
     }

@@ -12,7 +12,7 @@ TEST(a_repeated_request_gets_the_first_answer_and_does_nothing)
 {
     WORLD(w);
     EXPECT_RUN(&w, "synod once t incrby a 5", "5");
-    assert_int_equal(world_rows(&w, KEYS_ONCE), 1);
+    assert_int_equal(world_rows(&w, KEYS_IDEMPOTENCY), 1);
     for (int i = 0; i < 3; i++) {
         EXPECT_RUN(&w, "synod once t incrby a 5", "5");
         assert_false(w.wrote);
@@ -63,13 +63,13 @@ TEST(an_answer_is_forgotten_when_its_time_has_come_and_not_before)
     WORLD(w);
     int64_t begin = w.now_ms;
     EXPECT_RUN(&w, "synod once t incr a", "1");
-    w.now_ms = begin + ONCE_KEEP_MS;
+    w.now_ms = begin + IDEMPOTENCY_TTL_MS;
     EXPECT_RUN(&w, "synod once t incr a", "1");
     assert_false(w.wrote);
     w.now_ms++;
     EXPECT_RUN(&w, "synod once t incr a", "2");
-    assert_int_equal(world_rows(&w, KEYS_ONCE), 1);
-    w.now_ms = begin + 2 * (int64_t)ONCE_KEEP_MS;
+    assert_int_equal(world_rows(&w, KEYS_IDEMPOTENCY), 1);
+    w.now_ms = begin + 2 * (int64_t)IDEMPOTENCY_TTL_MS;
     EXPECT_RUN(&w, "synod once t incr a", "2");
     world_deinit(&w);
 }
@@ -129,9 +129,9 @@ TEST(what_nobody_sends_is_refused)
 
 static uint8_t *stored_fingerprint(struct world *w)
 {
-    assert_int_equal(world_rows(w, KEYS_ONCE), 1);
+    assert_int_equal(world_rows(w, KEYS_IDEMPOTENCY), 1);
     struct world_row *row = w->rows;
-    while (row->key.data[2] != KEYS_ONCE) row++;
+    while (row->key.data[2] != KEYS_IDEMPOTENCY) row++;
     return row->value.data + 8;
 }
 

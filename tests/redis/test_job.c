@@ -219,7 +219,7 @@ TEST(a_job_that_is_asked_for_twice_is_one)
     assert_true(bytes_equal(rows.spec, buf_bytes(&was)));
     assert_true(rows.job == a && rows.submitted_ms == (uint64_t)w.now_ms && !rows.cancelled);
     assert_true(bytes_equal(rows.name, BYTES("a")));
-    assert_int_equal(rows.record.size + rows.news.size + rows.log.size, 0);
+    assert_int_equal(rows.record.size + rows.progress.size + rows.log.size, 0);
     EXPECT_RUN(&w, "synod job-read get nosuch", "nil");
     buf_deinit(&spec), buf_deinit(&was);
     world_deinit(&w);
@@ -436,10 +436,10 @@ TEST(an_end_on_record_stays)
 TEST(news_are_of_the_last_owner)
 {
     WORLD(w);
-    struct job_news news = {.epoch = 1, .node = 3, .maps = 7, .bytes = 1ull << 40}, back;
+    struct job_progress news = {.epoch = 1, .node = 3, .maps = 7, .bytes = 1ull << 40}, back;
     struct buf text = {0};
     uint64_t job = new_job(&w, "a", false);
-    job_news_put(&text, &news);
+    job_progress_put(&text, &news);
     struct said s = about("NEWS", job);
     number(&s, 1);
     word(&s, BYTES("p"));
@@ -447,7 +447,7 @@ TEST(news_are_of_the_last_owner)
     EXPECT_SAID(&w, s, "0");
     (void)own(&w, job);
     EXPECT_SAID(&w, s, "1");
-    assert_true(job_news_get(get(&w, "a").news, &back));
+    assert_true(job_progress_get(get(&w, "a").progress, &back));
     assert_true(back.node == 3 && back.maps == 7 && back.bytes == news.bytes);
     s.v[6].size--;
     EXPECT_SAID(&w, s, BAD);
@@ -556,7 +556,7 @@ TEST(an_ended_job_is_not_cancelled_and_a_living_one_not_forgotten)
 
 static struct bytes element(struct reader *r)
 {
-    struct bytes at = bytes_of(r->at, reader_left(r)), b = bulk(at);
+    struct bytes at = bytes_of(r->at, reader_remaining(r)), b = bulk(at);
     (void)reader_take(r, (size_t)(b.data + b.size + 2 - at.data));
     return b;
 }
@@ -575,8 +575,8 @@ static struct reader array(struct bytes reply, char count)
 static void put_snapshot(struct world *w, uint64_t cut, uint64_t job)
 {
     struct buf part = {0}, row = {0};
-    cut_part_put(&part, &(struct cut_snapshot_part){0, 0, 16384, 1});
-    cut_snapshot_put(&row, &(struct cut_snapshot){.cut = cut,
+    db_snapshot_part_put(&part, &(struct db_snapshot_meta_part){0, 0, 16384, 1});
+    db_snapshot_meta_put(&row, &(struct db_snapshot_meta){.id = cut,
                                                   .expires_ms = 60000,
                                                   .node = 1,
                                                   .job = job,
@@ -651,7 +651,7 @@ TEST(lists_say_how_far_jobs_are)
         uint64_t id = reader_u64(&row);
         assert_true(id == job[0] || id == job[1]);
         assert_int_equal(reader_u8(&row), id == job[1]);
-        assert_int_equal(reader_left(&row), 0);
+        assert_int_equal(reader_remaining(&row), 0);
     }
     world_deinit(&w);
 }
@@ -713,7 +713,7 @@ TEST(a_publication_that_is_malformed_or_too_large_is_an_error)
     world_deinit(&w);
 }
 
-static bool admits(struct locks *l, struct said *s)
+static bool admits(struct lock_table *l, struct said *s)
 {
     struct cmd_args a = args_of(s);
     return txn_admits(l, command_find(&a, NULL), &a, 0);
@@ -723,7 +723,7 @@ static bool admits(struct locks *l, struct said *s)
  * about other rows of the group goes on. */
 TEST(records_and_publications_exclude_each_other)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     struct buf items = {0}, row = {0};
     struct said p = said("JOB-PUBLISH", NULL), r = about("RECORD", 7), f = about("FORGET", 7);
     NUMBERS(p, 7, 1, 1);
@@ -733,7 +733,7 @@ TEST(records_and_publications_exclude_each_other)
     struct said other = about("RECORD", 8), o = about("OWN", 7), n = about("NEWS", 7);
     struct said load = {.v = {BYTES("SCRIPT"), BYTES("LOAD"), BYTES("x")}, .count = 3};
     struct cmd_args pa = args_of(&p), oa = args_of(&o);
-    assert_true(txn_row(command_find(&pa, NULL), &pa, &row));
+    assert_true(txn_row_key(command_find(&pa, NULL), &pa, &row));
     locks_put_item(&items, LOCK_RECORD, buf_bytes(&row));
     assert_int_equal(locks_take(&l, (struct txn_id){1, 1}, 5, buf_bytes(&items), 0), LOCKS_TAKEN);
 
@@ -741,7 +741,7 @@ TEST(records_and_publications_exclude_each_other)
     assert_false(admits(&l, &f));
     assert_false(admits(&l, &p));
     assert_true(admits(&l, &other) && admits(&l, &o) && admits(&l, &n) && admits(&l, &load));
-    assert_false(txn_row(command_find(&oa, NULL), &oa, &row));
+    assert_false(txn_row_key(command_find(&oa, NULL), &oa, &row));
     locks_drop(&l, l.first);
     assert_true(admits(&l, &r) && admits(&l, &f) && admits(&l, &p));
     locks_clear(&l);
@@ -754,8 +754,8 @@ typedef bool decodes(struct bytes in);
 
 static bool news(struct bytes in)
 {
-    struct job_news n;
-    return job_news_get(in, &n);
+    struct job_progress n;
+    return job_progress_get(in, &n);
 }
 
 static bool summary(struct bytes in)
@@ -789,9 +789,9 @@ TEST(encodings_are_whole_or_refused)
 {
     WORLD(w);
     struct buf b = {0};
-    job_news_put(&b, &(struct job_news){.phase = JOB_MAP, .maps = 5});
+    job_progress_put(&b, &(struct job_progress){.phase = JOB_MAP, .maps = 5});
     expect_whole(news, &b);
-    job_news_put(&b, &(struct job_news){.phase = JOB_CANCELLED + 1});
+    job_progress_put(&b, &(struct job_progress){.phase = JOB_CANCELLED + 1});
     assert_false(news(buf_bytes(&b)));
     buf_clear(&b);
 

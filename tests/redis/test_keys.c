@@ -568,7 +568,7 @@ TEST(keys_with_equal_hashes_come_in_one_call)
     qsort(w.rows, w.count, sizeof *w.rows, row_compare);
 
     uint16_t slot = slot_of(BYTES("t"));
-    uint64_t cursor = scan_slot_place(slot);
+    uint64_t cursor = scan_slot_cursor(slot);
     uint32_t seen[30] = {0};
     for (int call = 0; call < 2; call++) {
         snprintf(line, sizeof line, "%llu", (unsigned long long)cursor);
@@ -582,7 +582,7 @@ TEST(keys_with_equal_hashes_come_in_one_call)
         mem_free(text);
     }
     for (int i = 10; i < 30; i++) assert_int_equal(seen[i], 1);
-    assert_true(cursor == scan_slot_place((uint16_t)(slot + 1)));
+    assert_true(cursor == scan_slot_cursor((uint16_t)(slot + 1)));
     world_deinit(&w);
 }
 

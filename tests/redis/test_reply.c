@@ -94,23 +94,23 @@ TEST(numbers_for_people_have_no_exponent_and_no_idle_zeros)
 
 TEST(a_reply_is_read_back_as_a_status_and_a_value)
 {
-    struct outcome all = outcome_of(BYTES("*4\r\n:-7\r\n$3\r\na\r\n\r\n$-1\r\n-TRYAGAIN soon\r\n")),
+    struct parsed_reply all = reply_parse(BYTES("*4\r\n:-7\r\n$3\r\na\r\n\r\n$-1\r\n-TRYAGAIN soon\r\n")),
                    item;
-    assert_true(outcome_next(&all, &item) && outcome_is(item, -7));
-    assert_true(outcome_next(&all, &item) && item.type == OUTCOME_STRING);
+    assert_true(reply_parse_next(&all, &item) && reply_is_integer(item, -7));
+    assert_true(reply_parse_next(&all, &item) && item.type == REPLY_TYPE_STRING);
     EXPECT_BYTES(item.bytes, "a\r\n");
-    assert_true(outcome_next(&all, &item) && item.type == OUTCOME_NIL);
-    assert_true(outcome_next(&all, &item) && outcome_passes(item));
+    assert_true(reply_parse_next(&all, &item) && item.type == REPLY_TYPE_NIL);
+    assert_true(reply_parse_next(&all, &item) && reply_is_retryable(item));
     EXPECT_BYTES(item.bytes, "TRYAGAIN soon");
-    assert_false(outcome_next(&all, &item));
-    assert_int_equal(outcome_of(BYTES("-ERR no\r\n")).status, OUTCOME_REFUSED);
+    assert_false(reply_parse_next(&all, &item));
+    assert_int_equal(reply_parse(BYTES("-ERR no\r\n")).status, REPLY_STATUS_REJECTED);
 }
 
 TEST(a_reply_that_is_cut_short_says_nothing)
 {
     struct bytes whole = BYTES("$10\r\n0123456789\r\n");
     for (size_t size = 0; size < whole.size; size++)
-        assert_int_equal(outcome_of(bytes_of(whole.data, size)).status, OUTCOME_UNKNOWN);
+        assert_int_equal(reply_parse(bytes_of(whole.data, size)).status, REPLY_STATUS_UNKNOWN);
 }
 
 TEST_MAIN

@@ -420,7 +420,7 @@ TEST(counters_with_times_to_live_agree_with_a_naive_twin_as_the_clock_goes_on)
 /* ---- strings in pieces ---- */
 
 #define LONG_KEYS 3
-#define LONG_MAX  (3 * CONTENT_PIECE + 100)
+#define LONG_MAX  (3 * STRING_VALUE_CHUNK + 100)
 
 struct long_twin {
     struct world *w;
@@ -436,7 +436,7 @@ static const char *const long_key[LONG_KEYS] = {"{a}1", "{a}2", "b"}; /* two of 
 /* Often at the edge of a piece, or near it. */
 static size_t some_size(struct long_twin *t, size_t most)
 {
-    size_t n = prng_below(&t->r, 4) ? prng_below(&t->r, 4) * CONTENT_PIECE + prng_below(&t->r, 5)
+    size_t n = prng_below(&t->r, 4) ? prng_below(&t->r, 4) * STRING_VALUE_CHUNK + prng_below(&t->r, 5)
                                     : prng_below(&t->r, LONG_MAX);
     n = n > 2 ? n - 2 : n;
     return n < most ? n : most;
@@ -609,7 +609,7 @@ TEST(a_change_to_a_long_string_writes_what_it_changes)
     EXPECT_RUN(&w, "setrange a 10000000 x", "10000001"); /* what lies between takes no room */
     assert_int_equal(world_rows(&w, KEYS_SUB), 1);
     EXPECT_RUN(&w, "append a yz", "10000003");
-    assert_true(w.effects.size < 2 * CONTENT_PIECE);
+    assert_true(w.effects.size < 2 * STRING_VALUE_CHUNK);
     EXPECT_RUN(&w, "getrange a 9999998 -1", "'\\x00\\x00xyz'");
     EXPECT_RUN(&w, "strlen a", "10000003");
     EXPECT_RUN(&w, "incr a", "ERR value is not an integer or out of range");
@@ -628,7 +628,7 @@ static void set_whole(struct world *w)
     EXPECT_RUN(w, "set a b", "OK");
     assert_int_equal(w->count, 1);
     struct buf *value = &w->rows[0].value;
-    size_t more = 3 * CONTENT_PIECE - 1;
+    size_t more = 3 * STRING_VALUE_CHUNK - 1;
     memset(buf_reserve(value, more), 'b', more);
     value->size += more;
 }

@@ -217,7 +217,7 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     w->view.keys = w->keys;
     w->view.scripts = w->scripts;
     w->view.user = w->user;
-    w->view.level = w->level;
+    w->view.cluster_version = w->level;
     w->view.events = w->events;
     if (w->events) w->view.audience = &audience;
     set_limits(&w->view, &w->limits, out);
@@ -343,7 +343,7 @@ void world_add(struct world *w, const char *line, const char *prefix, int from, 
 
 static struct bytes take_line(struct reader *r)
 {
-    struct bytes rest = bytes_of(r->at, reader_left(r));
+    struct bytes rest = bytes_of(r->at, reader_remaining(r));
     const uint8_t *end = memmem(rest.data, rest.size, "\r\n", 2);
     assert_non_null(end);
     struct bytes line = reader_take(r, (size_t)(end - rest.data));
@@ -428,7 +428,7 @@ void world_text(struct bytes reply, struct buf *out)
     struct reader r = reader_of(reply);
     text_of(&r, out);
     assert_false(r.bad);
-    assert_int_equal(reader_left(&r), 0);
+    assert_int_equal(reader_remaining(&r), 0);
 }
 
 /* ---- invariants ---- */
@@ -450,8 +450,8 @@ static size_t due_rows(const struct world *w, uint8_t kind)
 {
     size_t n = world_rows(w, kind);
     for (size_t i = 0; i < w->count; i++)
-        if (row_kind(&w->rows[i]) == KEYS_DB_DUE)
-            n += keys_due_of(buf_bytes(&w->rows[i].key)).kind == kind;
+        if (row_kind(&w->rows[i]) == KEYS_DB_EXPIRY)
+            n += keys_expiry_parse(buf_bytes(&w->rows[i].key)).kind == kind;
     return n;
 }
 
@@ -470,7 +470,7 @@ static uint64_t pack_count(struct bytes pack)
     struct reader r = reader_of(pack);
     struct bytes last = {0};
     uint64_t count = 0;
-    for (; reader_left(&r); count++) {
+    for (; reader_remaining(&r); count++) {
         struct bytes name = reader_blob(&r);
         assert_true(!count || bytes_compare(last, name) < 0);
         (void)reader_blob(&r);
@@ -489,19 +489,19 @@ static size_t collection_check(struct world *w, const struct object *o, uint8_t 
     struct view_source source = {source_get, source_range, w};
     w->missing = false;
     view_begin(&w->view, &source, w->now_ms, 1, 1, 0, SLOT_COUNT);
-    collection_of(&w->view, o, &c);
+    collection_open(&w->view, o, &c);
     assert_int_equal(collection_count(&c), o->count);
     for (unsigned i = 0; i < collection_maps(o->type); i++) {
-        assert_true(elements_sound(&c.map[i], &runs));
+        assert_true(counted_map_is_valid(&c.map[i], &runs));
         all += runs;
     }
-    struct elements_place p;
+    struct counted_map_cursor p;
     if (o->type == OBJECT_HASH && c.map[1].count) {
-        assert_true(elements_at(&c.map[1], 0, &p));
-        keys_fields(&key, o->slot, db, be64_get(p.key.data), o->key);
+        assert_true(counted_map_at(&c.map[1], 0, &p));
+        keys_field_expiry(&key, o->slot, db, be64_get(p.key.data), o->key);
         assert_true(row_is(w, row_find(w, buf_bytes(&key)), buf_bytes(&key)));
     }
-    if (o->type == OBJECT_ZSET) assert_true(zset_sound(&c));
+    if (o->type == OBJECT_ZSET) assert_true(zset_is_valid(&c));
     collection_end(&c);
     keys_sub(&key, o->slot, o->objid, (struct bytes){0});
     if (o->objid) assert_int_equal(rows_below(w, buf_bytes(&key)), all);
@@ -534,8 +534,8 @@ void world_check(struct world *w)
         if (o.type == OBJECT_STRING) {
             keys_sub(&key, o.slot, o.objid, (struct bytes){0});
             size_t pieces = rows_below(w, buf_bytes(&key));
-            assert_true(o.count > CONTENT_PIECE &&
-                        pieces * CONTENT_PIECE < o.count + CONTENT_PIECE);
+            assert_true(o.count > STRING_VALUE_CHUNK &&
+                        pieces * STRING_VALUE_CHUNK < o.count + STRING_VALUE_CHUNK);
             elements += pieces;
             continue;
         }
@@ -554,11 +554,11 @@ void world_check(struct world *w)
     }
     assert_int_equal(due_rows(w, KEYS_EXPIRY), expiries);
     assert_int_equal(world_rows(w, KEYS_SUB), elements);
-    size_t once = world_rows(w, KEYS_ONCE);
-    assert_int_equal(world_rows(w, KEYS_ONCE_EXPIRY), once);
+    size_t once = world_rows(w, KEYS_IDEMPOTENCY);
+    assert_int_equal(world_rows(w, KEYS_IDEMPOTENCY_EXPIRY), once);
     size_t system =
         world_rows(w, KEYS_SYSTEM) + world_rows(w, KEYS_SCRIPT) + world_rows(w, KEYS_JOB);
-    size_t due = due_rows(w, KEYS_FIELDS); /* some may be of keys that are gone */
+    size_t due = due_rows(w, KEYS_FIELD_EXPIRY); /* some may be of keys that are gone */
     assert_int_equal(metas + expiries + elements + due + 2 * once + system, w->count);
     for (uint32_t s = 0; s < SLOT_COUNT; s++) {
         assert_true(w->keys_of_slot[s] >= 0);

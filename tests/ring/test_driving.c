@@ -101,7 +101,7 @@ TEST(an_exchange_is_not_undone_by_the_next)
     for (int i = 0; i < 1000; i++) {
         struct world w;
         world_init(&w, 7, 4);
-        w.node[1].role = PLACEMENT_KEEPS;
+        w.node[1].role = PLACEMENT_DOWN;
         w.node[2].capacity = 63;
         w.node[3].capacity = 292;
         is_on(&w, 0, 10, 4, 6, 7);
@@ -126,7 +126,7 @@ TEST(any_cluster_comes_to_rest)
         }
         found(&w);
         for (size_t g = 0; g < w.in.group_count; g++) w.group[g].size = prng_below(&r, 40);
-        if (prng_below(&r, 2)) w.node[prng_below(&r, w.in.node_count)].role = PLACEMENT_LEAVES;
+        if (prng_below(&r, 2)) w.node[prng_below(&r, w.in.node_count)].role = PLACEMENT_DRAINING;
         if (prng_below(&r, 2)) w.node[prng_below(&r, w.in.node_count)].role = PLACEMENT_DEAD;
         if (prng_below(&r, 2)) w.node[prng_below(&r, w.in.node_count)].capacity = 300;
         begin(&w);

@@ -108,7 +108,7 @@ static unsigned count_role(const struct world *w, const uint16_t *ids, size_t co
 static unsigned holding(const struct world *w)
 {
     unsigned found = 0;
-    for (size_t i = 0; i < w->in.node_count; i++) found += w->node[i].role == PLACEMENT_HOLDS;
+    for (size_t i = 0; i < w->in.node_count; i++) found += w->node[i].role == PLACEMENT_ACTIVE;
     return found;
 }
 
@@ -139,21 +139,21 @@ static struct tally tally(const struct world *w, size_t g)
     const struct placement_group *now = &w->group[g];
     const struct placement_target *to = &w->target[g];
     struct tally t = {0};
-    t.holds = count_role(w, now->node, now->count, PLACEMENT_HOLDS);
-    t.keeps = count_role(w, now->node, now->count, PLACEMENT_KEEPS);
-    t.leaves = count_role(w, now->node, now->count, PLACEMENT_LEAVES);
-    t.to_hold = count_role(w, to->node, to->count, PLACEMENT_HOLDS);
-    t.to_keep = count_role(w, to->node, to->count, PLACEMENT_KEEPS);
-    t.to_leave = count_role(w, to->node, to->count, PLACEMENT_LEAVES);
+    t.holds = count_role(w, now->node, now->count, PLACEMENT_ACTIVE);
+    t.keeps = count_role(w, now->node, now->count, PLACEMENT_DOWN);
+    t.leaves = count_role(w, now->node, now->count, PLACEMENT_DRAINING);
+    t.to_hold = count_role(w, to->node, to->count, PLACEMENT_ACTIVE);
+    t.to_keep = count_role(w, to->node, to->count, PLACEMENT_DOWN);
+    t.to_leave = count_role(w, to->node, to->count, PLACEMENT_DRAINING);
     for (size_t i = 0; i < w->in.node_count; i++)
-        t.room_in[w->node[i].zone] += w->node[i].role == PLACEMENT_HOLDS;
+        t.room_in[w->node[i].zone] += w->node[i].role == PLACEMENT_ACTIVE;
     for (size_t i = 0; i < now->count; i++)
-        if (role(w, now->node[i]) == PLACEMENT_HOLDS) t.holds_in[zone(w, now->node[i])]++;
+        if (role(w, now->node[i]) == PLACEMENT_ACTIVE) t.holds_in[zone(w, now->node[i])]++;
     for (size_t i = 0; i < to->count; i++) {
         t.news += !among(now->node, now->count, to->node[i]);
-        if (role(w, to->node[i]) == PLACEMENT_KEEPS) t.keeps_in[zone(w, to->node[i])]++;
+        if (role(w, to->node[i]) == PLACEMENT_DOWN) t.keeps_in[zone(w, to->node[i])]++;
         enum placement_role r = role(w, to->node[i]);
-        if (r == PLACEMENT_LEAVES || r == PLACEMENT_DEAD) continue;
+        if (r == PLACEMENT_DRAINING || r == PLACEMENT_DEAD) continue;
         t.to_in[zone(w, to->node[i])]++;
     }
     t.want = least(w->in.options.replicas, holding(w) + t.keeps);
@@ -176,7 +176,7 @@ static void check_group(const struct world *w, size_t g)
     for (size_t i = 0; i < to->count; i++) { /* R1, R2 */
         bool is_new = !among(now->node, now->count, to->node[i]);
         assert_false(among(to->node, i, to->node[i]));
-        if (is_new) assert_int_equal(role(w, to->node[i]), PLACEMENT_HOLDS);
+        if (is_new) assert_int_equal(role(w, to->node[i]), PLACEMENT_ACTIVE);
         changed |= is_new;
     }
     assert_int_equal(to->changed, changed);
@@ -205,7 +205,7 @@ static void check_group(const struct world *w, size_t g)
 
 static bool may_lead(const struct world *w, size_t g, uint16_t id)
 {
-    return id && will_have(w, g, id) && role(w, id) == PLACEMENT_HOLDS;
+    return id && will_have(w, g, id) && role(w, id) == PLACEMENT_ACTIVE;
 }
 
 static void check_leaders(const struct world *w) /* R7 */
@@ -214,10 +214,10 @@ static void check_leaders(const struct world *w) /* R7 */
     for (size_t g = 0; g < w->in.group_count; g++) {
         const struct placement_target *to = &w->target[g];
         if (is_lost(w, g)) continue;
-        if (count_role(w, to->node, to->count, PLACEMENT_HOLDS))
+        if (count_role(w, to->node, to->count, PLACEMENT_ACTIVE))
             assert_true(may_lead(w, g, to->leader));
-        else if (count_role(w, to->node, to->count, PLACEMENT_LEAVES))
-            assert_int_equal(role(w, to->leader), PLACEMENT_LEAVES);
+        else if (count_role(w, to->node, to->count, PLACEMENT_DRAINING))
+            assert_int_equal(role(w, to->leader), PLACEMENT_DRAINING);
         else
             assert_int_equal(to->leader, 0);
         bool known = w->group[g].leader != 0;
@@ -237,8 +237,8 @@ static void check_summary(const struct world *w)
         s.groups_changed += w->target[g].changed;
         s.groups_lost += is_lost(w, g);
         if (is_lost(w, g)) continue;
-        s.groups_short += t.want < w->in.options.replicas;
-        s.groups_stay += t.to_leave > 0;
+        s.groups_under_replicated += t.want < w->in.options.replicas;
+        s.groups_drain_blocked += t.to_leave > 0;
         bool crowded = false;
         for (size_t z = 0; z < ZONES_MAX; z++) crowded |= t.to_in[z] > 1;
         s.groups_crowded += crowded;
@@ -248,8 +248,8 @@ static void check_summary(const struct world *w)
     }
     assert_int_equal(w->sum.groups_changed, s.groups_changed);
     assert_int_equal(w->sum.groups_lost, s.groups_lost);
-    assert_int_equal(w->sum.groups_short, s.groups_short);
-    assert_int_equal(w->sum.groups_stay, s.groups_stay);
+    assert_int_equal(w->sum.groups_under_replicated, s.groups_under_replicated);
+    assert_int_equal(w->sum.groups_drain_blocked, s.groups_drain_blocked);
     assert_int_equal(w->sum.groups_crowded, s.groups_crowded);
     assert_int_equal(w->sum.replicas_moved, s.replicas_moved);
     assert_int_equal(w->sum.size_moved, s.size_moved);
@@ -271,7 +271,7 @@ static void plan_and_check(struct world *w)
 static void settle(struct world *w)
 {
     for (int i = 0; i < 50; i++) {
-        bool more = w->sum.leaders_held;
+        bool more = w->sum.leaders_capped;
         adopt(w);
         plan_and_check(w);
         assert_int_equal(w->sum.groups_changed, 0);
@@ -292,7 +292,7 @@ static double imbalance_of(const struct world *w)
             total += (double)w->group[g].size;
         }
     for (size_t i = 0; i < w->in.node_count; i++) {
-        if (w->node[i].role != PLACEMENT_HOLDS) continue;
+        if (w->node[i].role != PLACEMENT_ACTIVE) continue;
         double off = held[w->node[i].id] * holding(w) / total - 1;
         if (off < 0) off = -off;
         if (off > worst) worst = off;
@@ -329,7 +329,7 @@ TEST(with_fewer_nodes_than_replicas_each_node_gets_one)
     struct world *w = world_new(2, 4, 3);
     plan_and_check(w);
     EXPECT_ON(w, 3, 1, 2);
-    assert_int_equal(w->sum.groups_short, 4);
+    assert_int_equal(w->sum.groups_under_replicated, 4);
     free(w);
 }
 
@@ -350,9 +350,9 @@ TEST(a_group_with_too_many_loses_the_dead_then_the_leaving_then_the_down)
     struct world *w = world_new(6, 1, 3);
     w->in.options.tolerance_permille = 60000;
     ON(w, 0, 1, 2, 3, 4, 5, 6);
-    w->node[1].role = PLACEMENT_KEEPS;
+    w->node[1].role = PLACEMENT_DOWN;
     w->node[2].role = PLACEMENT_DEAD;
-    w->node[4].role = PLACEMENT_LEAVES;
+    w->node[4].role = PLACEMENT_DRAINING;
     plan_and_check(w);
     EXPECT_ON(w, 0, 1, 4, 6);
     free(w);
@@ -398,7 +398,7 @@ TEST(a_dead_voter_that_cannot_be_rebuilt_is_dropped)
     w->node[2].role = PLACEMENT_DEAD;
     plan_and_check(w);
     EXPECT_ON(w, 0, 1, 2);
-    assert_int_equal(w->sum.groups_short, 1);
+    assert_int_equal(w->sum.groups_under_replicated, 1);
     free(w);
 }
 
@@ -417,7 +417,7 @@ TEST(a_leaving_voter_moves_where_a_node_holds)
 {
     struct world *w = world_new(4, 1, 3);
     ON(w, 0, 1, 2, 3);
-    w->node[0].role = PLACEMENT_LEAVES;
+    w->node[0].role = PLACEMENT_DRAINING;
     plan_and_check(w);
     EXPECT_ON(w, 0, 2, 3, 4);
     free(w);
@@ -427,11 +427,11 @@ TEST(a_leaving_voter_stays_where_no_other_node_holds)
 {
     struct world *w = world_new(3, 1, 3);
     ON(w, 0, 1, 2, 3);
-    w->node[0].role = PLACEMENT_LEAVES;
+    w->node[0].role = PLACEMENT_DRAINING;
     plan_and_check(w);
     EXPECT_ON(w, 0, 1, 2, 3);
     assert_int_not_equal(w->target[0].leader, 1); /* but it leads no more */
-    assert_int_equal(w->sum.groups_stay, 1);
+    assert_int_equal(w->sum.groups_drain_blocked, 1);
     free(w);
 }
 
@@ -439,7 +439,7 @@ TEST(with_only_leaving_voters_the_leader_stays)
 {
     struct world *w = world_new(2, 1, 2);
     ON(w, 0, 2, 1);
-    w->node[0].role = w->node[1].role = PLACEMENT_LEAVES;
+    w->node[0].role = w->node[1].role = PLACEMENT_DRAINING;
     plan_and_check(w);
     assert_int_equal(w->target[0].leader, 2);
     assert_false(w->target[0].changed);
@@ -461,11 +461,11 @@ TEST(two_replicas_with_data_get_a_witness_and_three_do_not)
     plan(w); /* founded */
     EXPECT_ON(w, 0, 1, 2, 4);
     assert_int_not_equal(w->target[0].leader, 4);
-    assert_int_equal(w->sum.groups_short, 0);
+    assert_int_equal(w->sum.groups_under_replicated, 0);
     adopt(w);
     plan(w);
     assert_false(w->target[0].changed);
-    w->node[2].role = PLACEMENT_HOLDS; /* a third node for data: the witness goes */
+    w->node[2].role = PLACEMENT_ACTIVE; /* a third node for data: the witness goes */
     plan(w);
     EXPECT_ON(w, 0, 1, 2, 3);
     free(w);
@@ -473,17 +473,17 @@ TEST(two_replicas_with_data_get_a_witness_and_three_do_not)
 
 TEST(a_witness_takes_the_place_of_one_that_died_or_leaves_but_not_of_one_that_is_down)
 {
-    static const enum placement_role third[] = {PLACEMENT_DEAD, PLACEMENT_LEAVES};
+    static const enum placement_role third[] = {PLACEMENT_DEAD, PLACEMENT_DRAINING};
     for (size_t i = 0; i < 2; i++) {
         struct world *w = with_witness(third[i]);
         ON(w, 0, 3, 1, 2);
         plan(w);
         EXPECT_ON(w, 0, 1, 2, 4);
-        assert_int_equal(w->sum.groups_stay, 0);
+        assert_int_equal(w->sum.groups_drain_blocked, 0);
         assert_true(w->target[0].leader == 1 || w->target[0].leader == 2);
         free(w);
     }
-    struct world *w = with_witness(PLACEMENT_KEEPS);
+    struct world *w = with_witness(PLACEMENT_DOWN);
     ON(w, 0, 1, 2, 3);
     plan(w);
     assert_false(w->target[0].changed);
@@ -492,7 +492,7 @@ TEST(a_witness_takes_the_place_of_one_that_died_or_leaves_but_not_of_one_that_is
 
 TEST(a_witness_stays_while_it_is_down_and_is_replaced_when_it_leaves_or_died)
 {
-    static const enum placement_role role[] = {PLACEMENT_HOLDS, PLACEMENT_KEEPS, PLACEMENT_LEAVES,
+    static const enum placement_role role[] = {PLACEMENT_ACTIVE, PLACEMENT_DOWN, PLACEMENT_DRAINING,
                                                PLACEMENT_DEAD};
     for (size_t i = 0; i < 4; i++) {
         struct world *w = with_witness(PLACEMENT_DEAD);
@@ -546,7 +546,7 @@ TEST(a_node_that_is_down_keeps_what_it_has_and_gets_nothing_and_leads_nothing)
 {
     struct world *w = world_new(4, 8, 3);
     for (size_t g = 0; g < 4; g++) ON(w, g, 1, 2, 3);
-    w->node[0].role = PLACEMENT_KEEPS;
+    w->node[0].role = PLACEMENT_DOWN;
     plan_and_check(w);
     for (size_t g = 0; g < 8; g++) {
         assert_int_equal(will_have(w, g, 1), g < 4);
@@ -559,7 +559,7 @@ TEST(a_voter_is_not_moved_for_balance_out_of_a_group_with_one_that_is_down)
 {
     struct world *w = world_new(5, 8, 3);
     for (size_t g = 0; g < 8; g++) ON(w, g, 1, 2, 3);
-    w->node[0].role = PLACEMENT_KEEPS;
+    w->node[0].role = PLACEMENT_DOWN;
     plan_and_check(w);
     assert_int_equal(w->sum.groups_changed, 0);
     assert_true(w->sum.nodes_stuck > 0);
@@ -572,7 +572,7 @@ TEST(what_a_down_node_has_is_not_asked_of_its_zone_again)
     for (int i = 0; i < 6; i++) w->node[i].zone = (uint16_t)(i % 3);
     plan(w);
     adopt(w);
-    w->node[0].role = PLACEMENT_KEEPS;
+    w->node[0].role = PLACEMENT_DOWN;
     plan_and_check(w);
     assert_int_equal(w->sum.groups_changed, 0);
     assert_int_equal(w->sum.imbalance_after, 0); /* its neighbour's share: the other fifteen */
@@ -618,7 +618,7 @@ TEST(a_node_down_counts_for_its_zone)
     struct world *w = world_new(4, 1, 3);
     w->in.options.tolerance_permille = 60000;
     w->node[0].zone = w->node[1].zone;
-    w->node[0].role = PLACEMENT_KEEPS;
+    w->node[0].role = PLACEMENT_DOWN;
     ON(w, 0, 3, 1);
     plan_and_check(w);
     EXPECT_ON(w, 0, 1, 3, 4);
@@ -794,7 +794,7 @@ TEST(a_node_that_joins_gets_its_share_and_no_more_moves)
 
 TEST(a_node_that_leaves_or_dies_moves_what_it_held_and_no_more)
 {
-    static const uint8_t ways[] = {PLACEMENT_LEAVES, PLACEMENT_DEAD};
+    static const uint8_t ways[] = {PLACEMENT_DRAINING, PLACEMENT_DEAD};
     for (int way = 0; way < 2; way++) {
         struct world *w = founded(100, 2000, 5);
         uint64_t held = 0;
@@ -855,7 +855,7 @@ TEST(at_most_a_quarter_of_the_leaders_change_at_once)
     for (size_t g = 0; g < 90; g++) ON(w, g, 1, 2, 3);
     plan_and_check(w);
     assert_int_equal(w->sum.leaders_changed, 23);
-    assert_true(w->sum.leaders_held);
+    assert_true(w->sum.leaders_capped);
     settle(w);
     for (uint16_t id = 1; id <= 3; id++) assert_in_range(led_by(w, id), 29, 31);
     free(w);
@@ -866,7 +866,7 @@ TEST(at_most_a_quarter_of_the_leaders_change_at_once)
 TEST(a_leader_too_many_is_handed_on_through_a_neighbour)
 {
     struct world *w = world_new(4, 9, 3);
-    w->node[3].role = PLACEMENT_KEEPS;
+    w->node[3].role = PLACEMENT_DOWN;
     for (size_t g = 0; g < 9; g++) {
         ON(w, g, (uint16_t)(g < 4 ? 1 : 2), (uint16_t)(g < 4 ? 2 : 3), 4);
         if (g >= 7) w->group[g].leader = 3;
@@ -950,7 +950,7 @@ TEST(the_most_urgent_groups_move_first)
     ON(w, 3, 13, 14, 15);
     TO(w, 3, 14, 15, 16); /* 13 is dead; none more may die */
     ON(w, 4, 19, 20);     /* nothing to do */
-    w->node[7 - 1].role = PLACEMENT_LEAVES;
+    w->node[7 - 1].role = PLACEMENT_DRAINING;
     w->node[11 - 1].role = w->node[13 - 1].role = PLACEMENT_DEAD;
     struct moves m = first_moves(w, NULL, 0, 10, 1);
     assert_int_equal(m.count, 4);
@@ -1003,7 +1003,7 @@ TEST(a_group_without_a_majority_cannot_move)
     ON(w, 0, 1, 2, 3);
     TO(w, 0, 3, 4, 5);
     w->node[0].role = PLACEMENT_DEAD;
-    w->node[1].role = PLACEMENT_KEEPS;
+    w->node[1].role = PLACEMENT_DOWN;
     assert_int_equal(first_moves(w, NULL, 0, 10, 1).count, 0);
     free(w);
 }
@@ -1034,7 +1034,7 @@ static void make_move(struct world *w, const struct placement_move *m)
 {
     struct placement_group *now = &w->group[m->group];
     if (m->add) {
-        assert_int_equal(role(w, m->add), PLACEMENT_HOLDS);
+        assert_int_equal(role(w, m->add), PLACEMENT_ACTIVE);
         assert_false(among(now->node, now->count, m->add));
         assert_true(among(now->node, now->count, m->source));
         now->node[now->count++] = m->add;
@@ -1053,7 +1053,7 @@ TEST(moves_step_by_step_reach_the_plan)
         plan(w);
         adopt(w);
         w->in.node_count += prng_below(&r, 3);
-        w->node[prng_below(&r, 4)].role = PLACEMENT_LEAVES;
+        w->node[prng_below(&r, 4)].role = PLACEMENT_DRAINING;
         w->node[prng_below(&r, 4)].role = PLACEMENT_DEAD;
         struct moves m;
         plan_and_check(w);
@@ -1107,7 +1107,7 @@ static struct world *any_world(struct prng *r)
     for (size_t i = 0; i < w->in.node_count; i++)
         w->node[i] = (struct placement_node){
             .id = id = (uint16_t)(id + 1 + prng_below(r, 3)),
-            .role = (uint8_t)(prng_below(r, 5) < calm + 1 ? PLACEMENT_HOLDS : prng_below(r, 4)),
+            .role = (uint8_t)(prng_below(r, 5) < calm + 1 ? PLACEMENT_ACTIVE : prng_below(r, 4)),
             .zone = (uint16_t)prng_below(r, zones),
             .capacity = (uint32_t)(even || prng_below(r, 3) ? 100 : prng_below(r, 1000))};
     for (size_t g = 0; g < w->in.group_count; g++) {
@@ -1125,7 +1125,7 @@ TEST(any_plan_keeps_the_rules_and_is_final)
     for (int i = 0; i < 1500; i++) {
         struct world *w = any_world(&r);
         plan_and_check(w);
-        assert_false(w->sum.cut_short);
+        assert_false(w->sum.work_exhausted);
         settle(w);
         free(w);
     }
@@ -1143,10 +1143,10 @@ static void any_event(struct prng *r, struct world *w)
                                     .zone = (uint16_t)prng_below(r, 5),
                                     .capacity = 100};
         break;
-    case 1: n->role = PLACEMENT_LEAVES; break;
-    case 2: n->role = PLACEMENT_KEEPS; break;
-    case 3: n->role = n->role == PLACEMENT_KEEPS ? PLACEMENT_DEAD : PLACEMENT_HOLDS; break;
-    case 4: n->role = PLACEMENT_HOLDS; break;
+    case 1: n->role = PLACEMENT_DRAINING; break;
+    case 2: n->role = PLACEMENT_DOWN; break;
+    case 3: n->role = n->role == PLACEMENT_DOWN ? PLACEMENT_DEAD : PLACEMENT_ACTIVE; break;
+    case 4: n->role = PLACEMENT_ACTIVE; break;
     default:
         for (int i = 0; i < 5; i++) w->group[prng_below(r, w->in.group_count)].size *= 2;
     }
@@ -1227,7 +1227,7 @@ static void search(const struct world *w, struct world *t, size_t g, uint64_t mo
     }
     for (uint16_t a = 1; a <= w->in.node_count; a++)
         for (uint16_t b = (uint16_t)(a + 1); b <= w->in.node_count; b++) {
-            if (role(w, a) != PLACEMENT_HOLDS || role(w, b) != PLACEMENT_HOLDS) continue;
+            if (role(w, a) != PLACEMENT_ACTIVE || role(w, b) != PLACEMENT_ACTIVE) continue;
             unsigned news = !among(w->group[g].node, w->group[g].count, a) +
                             !among(w->group[g].node, w->group[g].count, b);
             t->target[g] = (struct placement_target){.count = 2, .node = {a, b}};
@@ -1249,7 +1249,7 @@ TEST(tiny_clusters_are_nearly_as_good_as_the_best_there_is)
         if (i % 2)
             w->in.node_count = 5;
         else
-            w->node[prng_below(&r, 4)].role = PLACEMENT_LEAVES;
+            w->node[prng_below(&r, 4)].role = PLACEMENT_DRAINING;
         plan_and_check(w);
         double now = imbalance_of(w);
         struct best best = {UINT64_MAX, 1e9};

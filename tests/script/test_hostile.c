@@ -493,7 +493,7 @@ TEST(code_that_was_met_is_bounded)
         (void)fixture_eval(&f, code);
     }
     assert_true(script_engine_memory(f.e) < before + (16u << 20));
-    script_engine_forget(f.e);
+    script_engine_cache_clear(f.e);
     assert_int_equal(script_engine_count(f.e), 0);
     EXPECT_EVAL(&f, "return 1", "1");
     fixture_deinit(&f);

@@ -26,7 +26,7 @@ struct site {
     char dir[64];
     struct engine_mem_disk *disk;
     struct engine *engine;
-    struct space_cache *cache;
+    struct value_cache *cache;
     struct shard *shard[SITE_GROUPS]; /* by group */
     uint32_t born;                    /* groups, as bits, that a flush brought since last looked */
     int flush_error, error;           /* of the last flush; of the last call that answers so */
@@ -70,7 +70,7 @@ static inline struct shard *site_open_shard(struct site *s, uint32_t group)
                                                                .group = group,
                                                                .witness = s->witness,
                                                                .flushed = site_flushed,
-                                                               .born = site_born,
+                                                               .child_created = site_born,
                                                                .ctx = s},
                                        s->text, sizeof s->text);
 }
@@ -98,7 +98,7 @@ static inline void site_start(struct site *s)
     } else {
         s->engine = engine_mem_open(s->disk);
     }
-    s->cache = space_cache_new(64u << 10);
+    s->cache = value_cache_new(64u << 10);
     s->born = 0;
     if (!shard_list(s->engine, site_open_each, s, s->text, sizeof s->text)) fail_msg("%s", s->text);
 }
@@ -107,7 +107,7 @@ static inline void site_stop(struct site *s)
 {
     pool_crash(&s->pool);
     for (uint32_t g = 0; g < SITE_GROUPS; g++) site_close_shard(s, g);
-    space_cache_free(s->cache);
+    value_cache_free(s->cache);
     engine_close(s->engine);
 }
 
@@ -146,7 +146,7 @@ static inline struct shard_record site_record(uint32_t group, uint16_t replica, 
 
 static inline int site_write(struct site *s, struct shard_record r, bool wipe)
 {
-    struct shard_birth b = {r, wipe};
+    struct shard_record_update b = {r, wipe};
     return shard_write_records_now(s->engine, &b, 1);
 }
 
@@ -175,7 +175,7 @@ static inline void value_begin(struct buf *v)
 
 static inline void site_apply(struct shard *s, struct bytes value)
 {
-    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .born = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     assert_true(shard_apply(s, &e, true, value, false));
 }
 
@@ -217,7 +217,7 @@ static inline void site_wipe(struct shard *s)
 static inline uint64_t site_digest(struct shard *s, uint64_t *keys)
 {
     uint64_t digest;
-    assert_int_equal(space_digest(s->space, &digest, keys), ENGINE_FOUND);
+    assert_int_equal(layers_digest(s->layers, &digest, keys), ENGINE_FOUND);
     return digest;
 }
 
@@ -231,7 +231,7 @@ static inline void same_state(struct shard *a, struct shard *b)
     assert_int_equal(a->slot_hi, b->slot_hi);
     assert_int_equal(a->applied, b->applied);
     assert_int_equal(a->last_valid.position, b->last_valid.position);
-    assert_int_equal(a->last_valid.born, b->last_valid.born);
+    assert_int_equal(a->last_valid.origin, b->last_valid.origin);
     assert_int_equal(a->now_ms, b->now_ms);
     assert_int_equal(a->objid_base, b->objid_base);
     assert_true(bytes_equal(buf_bytes(&a->config), buf_bytes(&b->config)));
@@ -269,7 +269,7 @@ static inline struct snapshot_in *site_install(struct site *to, uint32_t group, 
                                                       .witness = to->witness,
                                                       .header = header,
                                                       .watermark = 1,
-                                                      .gather_bytes = SITE_GATHER,
+                                                      .ingest_bytes = SITE_GATHER,
                                                       .begun = site_answer,
                                                       .ctx = to});
     if (in) pool_finish(&to->pool);

@@ -21,7 +21,7 @@ static void put_items(struct buf *out, const char *text)
         locks_put_item(out, *text == '+' ? LOCK_EXCLUSIVE : LOCK_SHARED, bytes_of(text + 1, 1));
 }
 
-static enum locks_result take(struct locks *l, uint64_t n, const char *text)
+static enum locks_result take(struct lock_table *l, uint64_t n, const char *text)
 {
     struct buf items = {0};
     put_items(&items, text);
@@ -31,7 +31,7 @@ static enum locks_result take(struct locks *l, uint64_t n, const char *text)
     return result;
 }
 
-static void advance(struct locks *l, uint64_t n, enum lock_state state)
+static void advance(struct lock_table *l, uint64_t n, enum lock_state state)
 {
     locks_advance(l, locks_find(l, txn(n)), state, BYTES("record"), 0);
     locks_check(l);
@@ -39,47 +39,47 @@ static void advance(struct locks *l, uint64_t n, enum lock_state state)
 
 TEST(a_key_is_shared_by_readers_and_a_writers_alone)
 {
-    struct locks l = {0};
-    assert_false(locks_bar(&l, BYTES("a"), LOCK_EXCLUSIVE));
+    struct lock_table l = {0};
+    assert_false(locks_conflict(&l, BYTES("a"), LOCK_EXCLUSIVE));
     assert_int_equal(take(&l, 1, "-a"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 2, "-a"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 3, "+a"), LOCKS_WAIT);
-    assert_false(locks_bar(&l, BYTES("a"), LOCK_SHARED));
-    assert_true(locks_bar(&l, BYTES("a"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, BYTES("a"), LOCK_SHARED));
+    assert_true(locks_conflict(&l, BYTES("a"), LOCK_EXCLUSIVE));
     assert_int_equal(take(&l, 1, "+b"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 2, "-b"), LOCKS_WAIT);
-    assert_true(locks_bar(&l, BYTES("b"), LOCK_EXCLUSIVE));
+    assert_true(locks_conflict(&l, BYTES("b"), LOCK_EXCLUSIVE));
     locks_clear(&l);
 }
 
 TEST(who_only_reads_waits_for_who_is_prepared_and_not_for_who_is_open)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     take(&l, 1, "+a -b");
-    assert_false(locks_bar(&l, BYTES("a"), LOCK_SHARED));
-    assert_true(locks_bar(&l, BYTES("a"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, BYTES("a"), LOCK_SHARED));
+    assert_true(locks_conflict(&l, BYTES("a"), LOCK_EXCLUSIVE));
     advance(&l, 1, LOCK_PREPARED);
-    assert_true(locks_bar(&l, BYTES("a"), LOCK_SHARED));
-    assert_false(locks_bar(&l, BYTES("b"), LOCK_SHARED));
+    assert_true(locks_conflict(&l, BYTES("a"), LOCK_SHARED));
+    assert_false(locks_conflict(&l, BYTES("b"), LOCK_SHARED));
     locks_clear(&l);
 }
 
 TEST(an_open_owner_that_began_later_loses_all_it_has)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     assert_int_equal(take(&l, 5, "-a -b"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 6, "-a +c"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 4, "+a"), LOCKS_TAKEN);
     assert_null(locks_find(&l, txn(5)));
     assert_null(locks_find(&l, txn(6)));
-    assert_false(locks_bar(&l, BYTES("c"), LOCK_SHARED));
+    assert_false(locks_conflict(&l, BYTES("c"), LOCK_SHARED));
     assert_int_equal(l.held, 1);
     locks_clear(&l);
 }
 
 TEST(of_two_that_began_together_the_id_tells_the_older)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     struct buf items = {0};
     put_items(&items, "+a");
     struct txn_id low = {1, 9}, high = {2, 1};
@@ -93,7 +93,7 @@ TEST(of_two_that_began_together_the_id_tells_the_older)
 
 TEST(a_prepared_owner_is_waited_for_by_whoever_began_earlier)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     assert_int_equal(take(&l, 5, "+a"), LOCKS_TAKEN);
     advance(&l, 5, LOCK_PREPARED);
     assert_int_equal(take(&l, 1, "-a"), LOCKS_WAIT);
@@ -103,7 +103,7 @@ TEST(a_prepared_owner_is_waited_for_by_whoever_began_earlier)
 
 TEST(a_decided_owner_stays_but_its_keys_are_free)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     assert_int_equal(take(&l, 5, "+a -b"), LOCKS_TAKEN);
     advance(&l, 5, LOCK_PREPARED);
     advance(&l, 5, LOCK_DECIDED);
@@ -115,21 +115,21 @@ TEST(a_decided_owner_stays_but_its_keys_are_free)
 
 TEST(who_waits_takes_nothing_and_drops_nobody)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     assert_int_equal(take(&l, 1, "-b"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 9, "+a"), LOCKS_TAKEN);
     uint64_t tokens = l.tokens;
     assert_int_equal(take(&l, 5, "+c +a +b"), LOCKS_WAIT); /* a is to be had, b is not */
     assert_non_null(locks_find(&l, txn(9)));
     assert_null(locks_find(&l, txn(5)));
-    assert_false(locks_bar(&l, BYTES("c"), LOCK_EXCLUSIVE));
+    assert_false(locks_conflict(&l, BYTES("c"), LOCK_EXCLUSIVE));
     assert_int_equal(l.tokens, tokens);
     locks_clear(&l);
 }
 
 TEST(a_shared_key_becomes_exclusive_if_no_older_one_shares_it)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     assert_int_equal(take(&l, 1, "-a"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 2, "-a"), LOCKS_TAKEN);
     assert_int_equal(take(&l, 2, "+a"), LOCKS_WAIT);
@@ -142,7 +142,7 @@ TEST(a_shared_key_becomes_exclusive_if_no_older_one_shares_it)
 
 TEST(an_owner_keeps_start_and_token_and_no_token_is_given_twice)
 {
-    struct locks l = {0};
+    struct lock_table l = {0};
     assert_int_equal(take(&l, 5, "+a"), LOCKS_TAKEN);
     uint64_t token = locks_find(&l, txn(5))->token;
     assert_int_not_equal(token, 0);
@@ -181,20 +181,20 @@ TEST(items_cut_short_or_of_an_unknown_mode_are_refused)
     assert_int_equal(items.size, 8); /* mode, size, key; the last is empty */
     for (size_t size = 0; size <= items.size; size++) {
         sound = bytes_of(items.data, size);
-        assert_int_equal(locks_items_sound(sound),
+        assert_int_equal(locks_items_valid(sound),
                          size == 0 || size == 3 || size == 6 || size == 8);
     }
     for (size_t at = 0; at < items.size; at += 3)
         for (unsigned mode = 0; mode < 256; mode++) {
             uint8_t was = items.data[at];
             items.data[at] = (uint8_t)mode;
-            assert_int_equal(locks_items_sound(sound), mode <= LOCK_EXCLUSIVE);
+            assert_int_equal(locks_items_valid(sound), mode <= LOCK_EXCLUSIVE);
             items.data[at] = was;
         }
-    assert_true(locks_items_sound(bytes_of("\2\2ab", 4)));
-    assert_false(locks_items_sound(bytes_of("\2\1a", 3))); /* a row has a slot */
-    assert_false(locks_items_sound(bytes_of("\1\xff\xff\xff\xff\xff\xff\xff\xff\xff\1", 11)));
-    assert_false(locks_items_sound(bytes_of("\0\x80", 2)));
+    assert_true(locks_items_valid(bytes_of("\2\2ab", 4)));
+    assert_false(locks_items_valid(bytes_of("\2\1a", 3))); /* a row has a slot */
+    assert_false(locks_items_valid(bytes_of("\1\xff\xff\xff\xff\xff\xff\xff\xff\xff\1", 11)));
+    assert_false(locks_items_valid(bytes_of("\0\x80", 2)));
     buf_deinit(&items);
 }
 
@@ -251,7 +251,7 @@ static struct twin_owner *twin_begin(struct twin *t, struct txn_id id, uint64_t 
 static bool twin_older(const struct twin_owner *a, uint64_t start, struct txn_id id)
 {
     if (a->start != start) return a->start < start;
-    return a->id.who < id.who || (a->id.who == id.who && a->id.seq < id.seq);
+    return a->id.coordinator < id.coordinator || (a->id.coordinator == id.coordinator && a->id.seq < id.seq);
 }
 
 static bool twin_in_the_way(const struct twin_owner *o, struct txn_id id, unsigned key,
@@ -312,7 +312,7 @@ static unsigned twin_strongest(const struct twin *t, unsigned key)
 /* ---- the rig ---- */
 
 struct rig {
-    struct locks locks;
+    struct lock_table locks;
     struct twin twin;
     struct prng random;
     struct buf key[KEYS];
@@ -370,7 +370,7 @@ static void random_items(struct rig *r, bool free_only)
         locks_put_item(&items->bytes, mode == SHARED ? LOCK_SHARED : LOCK_EXCLUSIVE,
                        buf_bytes(&r->key[key]));
     }
-    assert_true(locks_items_sound(buf_bytes(&items->bytes)));
+    assert_true(locks_items_valid(buf_bytes(&items->bytes)));
 }
 
 static void operate_take(struct rig *r, struct txn_id id)
@@ -470,8 +470,8 @@ static void rig_compare(struct rig *r)
     for (unsigned k = 0; k < r->keys; k++) {
         unsigned strongest = twin_strongest(&r->twin, k);
         struct bytes key = buf_bytes(&r->key[k]);
-        assert_int_equal(locks_bar(&r->locks, key, LOCK_SHARED), twin_written(&r->twin, k));
-        assert_int_equal(locks_bar(&r->locks, key, LOCK_EXCLUSIVE), strongest != FREE);
+        assert_int_equal(locks_conflict(&r->locks, key, LOCK_SHARED), twin_written(&r->twin, k));
+        assert_int_equal(locks_conflict(&r->locks, key, LOCK_EXCLUSIVE), strongest != FREE);
     }
     for (unsigned n = 0; n < OWNERS; n++)
         assert_int_equal(!locks_find(&r->locks, id_at(n)), !twin_find(&r->twin, id_at(n)));

@@ -60,7 +60,7 @@ static void written(void *ctx, int error)
     r->answers++;
 }
 
-static int write_records(struct rig *r, const struct shard_birth *b, uint32_t count)
+static int write_records(struct rig *r, const struct shard_record_update *b, uint32_t count)
 {
     r->answers = 0;
     (void)shard_write_records(&r->pool.io, r->engine, b, count, written, r);
@@ -70,9 +70,9 @@ static int write_records(struct rig *r, const struct shard_birth *b, uint32_t co
     return r->error;
 }
 
-static struct shard_birth birth(uint32_t group, uint16_t replica, uint16_t lo, uint16_t hi)
+static struct shard_record_update birth(uint32_t group, uint16_t replica, uint16_t lo, uint16_t hi)
 {
-    return (struct shard_birth){
+    return (struct shard_record_update){
         .record = {
             .group = group, .state = SHARD_LIVE, .replica = replica, .slot_lo = lo, .slot_hi = hi}};
 }
@@ -83,7 +83,7 @@ static void flushed(void *ctx, struct shard *s, int error)
     assert_int_equal(error, 0);
 }
 
-static struct shard *open_shard(struct rig *r, uint32_t group, struct space_cache *cache)
+static struct shard *open_shard(struct rig *r, uint32_t group, struct value_cache *cache)
 {
     return shard_new(&(struct shard_options){.io = &r->pool.io,
                                              .engine = r->engine,
@@ -99,7 +99,7 @@ TEST(a_record_is_listed_as_it_was_written)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_birth b[3] = {birth(7, 3, 100, 200), birth(2, 9, 200, 16384), birth(300, 1, 0, 1)};
+    struct shard_record_update b[3] = {birth(7, 3, 100, 200), birth(2, 9, 200, 16384), birth(300, 1, 0, 1)};
     b[0].record.applied = 12345678901;
     b[0].record.last_valid = (struct paxos_id){5, 6};
     b[0].record.now_ms = -7;
@@ -123,11 +123,11 @@ TEST(a_record_is_listed_as_it_was_written)
     assert_int_equal(l->slot_hi, 200);
     assert_int_equal(l->applied, 12345678901);
     assert_int_equal(l->last_valid.position, 5);
-    assert_int_equal(l->last_valid.born, 6);
+    assert_int_equal(l->last_valid.origin, 6);
     assert_int_equal(l->now_ms, -7);
     assert_int_equal(l->objid_base, 1ull << 40);
     assert_int_equal(l->config_id.position, 8);
-    assert_int_equal(l->config_id.born, 9);
+    assert_int_equal(l->config_id.origin, 9);
     EXPECT_BYTES(buf_bytes(&r.config[1]), "members");
     assert_int_equal(r.listed[2].group, 300);
     assert_int_equal(r.listed[2].state, SHARD_DEAD);
@@ -139,7 +139,7 @@ TEST(a_full_disk_leaves_all_records_as_they_were)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_birth b[2] = {birth(1, 1, 0, 8), birth(2, 1, 8, 16)};
+    struct shard_record_update b[2] = {birth(1, 1, 0, 8), birth(2, 1, 8, 16)};
     engine_mem_set_full(r.disk, true);
     assert_int_equal(write_records(&r, b, 2), -ENOSPC);
     assert_true(list(&r));
@@ -155,8 +155,8 @@ TEST(replicas_whose_slots_overlap_are_refused)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_birth a = birth(1, 1, 0, 8), over = birth(2, 1, 7, 16), next = birth(3, 1, 8, 16);
-    struct shard_birth both[2] = {birth(4, 1, 100, 201), birth(5, 1, 200, 300)};
+    struct shard_record_update a = birth(1, 1, 0, 8), over = birth(2, 1, 7, 16), next = birth(3, 1, 8, 16);
+    struct shard_record_update both[2] = {birth(4, 1, 100, 201), birth(5, 1, 200, 300)};
     assert_int_equal(write_records(&r, &a, 1), 0);
     assert_int_equal(write_records(&r, &over, 1), -EEXIST);
     assert_int_equal(write_records(&r, &next, 1), 0);
@@ -175,7 +175,7 @@ TEST(an_id_that_a_tombstone_names_is_never_used_again)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_birth b = birth(1, 5, 0, 8);
+    struct shard_record_update b = birth(1, 5, 0, 8);
     assert_int_equal(write_records(&r, &b, 1), 0);
     b.record.state = SHARD_DEAD;
     assert_int_equal(write_records(&r, &b, 1), 0);
@@ -227,7 +227,7 @@ TEST(a_damaged_record_is_told_and_not_opened)
     struct buf good = {0};
     struct shard_record record = birth(1, 5, 3, 8).record;
     record.config = BYTES("config");
-    birth_encode(&record, &good);
+    shard_record_encode(&record, &good);
     for (size_t cut = 0; cut < good.size; cut++) {
         write_raw(&r, 1, bytes_of(good.data, cut));
         assert_false(list(&r));
@@ -236,15 +236,15 @@ TEST(a_damaged_record_is_told_and_not_opened)
     }
     write_raw(&r, 1, buf_bytes(&good));
     assert_true(list(&r));
-    birth_encode_count(&good, (struct birth_count){3, 0, 10});
-    birth_encode_count(&good, (struct birth_count){7, 0, 1});
+    shard_record_encode_count(&good, (struct shard_slot_count){3, 0, 10});
+    shard_record_encode_count(&good, (struct shard_slot_count){7, 0, 1});
     write_raw(&r, 1, buf_bytes(&good));
     assert_true(list(&r));
     struct shard *s = open_shard(&r, 1, NULL);
     assert_int_equal(s->keys, 11);
     shard_check(s);
     shard_free(s);
-    birth_encode_count(&good, (struct birth_count){8, 0, 1}); /* a slot of somebody else */
+    shard_record_encode_count(&good, (struct shard_slot_count){8, 0, 1}); /* a slot of somebody else */
     write_raw(&r, 1, buf_bytes(&good));
     assert_false(list(&r));
     assert_null(open_shard(&r, 1, NULL));
@@ -270,7 +270,7 @@ TEST(a_shard_without_a_record_is_not_opened)
 static bool apply_put(struct shard *s, struct bytes key, struct bytes value)
 {
     struct buf v = {0};
-    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .born = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     buf_u8(&v, 1);
     buf_u64(&v, 5);
     effects_put(&v, key, value);
@@ -283,16 +283,16 @@ TEST(a_dropped_replica_leaves_its_tombstone_and_nothing_else_not_even_in_the_cac
 {
     struct rig r;
     rig_init(&r);
-    struct space_cache *cache = space_cache_new(1u << 20);
-    struct shard_birth b[2] = {birth(1, 1, 0, 8), birth(2, 1, 8, 16)};
+    struct value_cache *cache = value_cache_new(1u << 20);
+    struct shard_record_update b[2] = {birth(1, 1, 0, 8), birth(2, 1, 8, 16)};
     struct bytes value, mine = BYTES("\0\3mkey"), other = BYTES("\0\11mkey");
     assert_int_equal(write_records(&r, b, 2), 0);
     struct shard *one = open_shard(&r, 1, cache), *two = open_shard(&r, 2, cache);
     assert_true(apply_put(one, mine, BYTES("v")) && apply_put(two, other, BYTES("w")));
     assert_true(shard_flush(one) && shard_flush(two));
     pool_finish(&r.pool);
-    assert_int_equal(space_get(one->space, mine, true, &value), ENGINE_FOUND);
-    assert_int_equal(space_get(two->space, other, true, &value), ENGINE_FOUND);
+    assert_int_equal(layers_get(one->layers, mine, true, &value), ENGINE_FOUND);
+    assert_int_equal(layers_get(two->layers, other, true, &value), ENGINE_FOUND);
 
     shard_free(one);
     b[0].record.state = SHARD_DEAD;
@@ -301,11 +301,11 @@ TEST(a_dropped_replica_leaves_its_tombstone_and_nothing_else_not_even_in_the_cac
     b[0] = birth(1, 2, 0, 8);
     assert_int_equal(write_records(&r, b, 1), 0);
     one = open_shard(&r, 1, cache);
-    assert_int_equal(space_get(one->space, mine, true, &value), ENGINE_ABSENT);
-    assert_int_equal(space_get(two->space, other, true, &value), ENGINE_FOUND);
+    assert_int_equal(layers_get(one->layers, mine, true, &value), ENGINE_ABSENT);
+    assert_int_equal(layers_get(two->layers, other, true, &value), ENGINE_FOUND);
     shard_free(one);
     shard_free(two);
-    space_cache_free(cache);
+    value_cache_free(cache);
     rig_deinit(&r);
 }
 
@@ -315,13 +315,13 @@ TEST(a_configuration_entry_becomes_the_records_and_leaves_the_effect_chain_alone
 {
     struct rig r;
     rig_init(&r);
-    struct shard_birth b = birth(1, 1, 0, 8);
+    struct shard_record_update b = birth(1, 1, 0, 8);
     b.record.config = BYTES("founding");
     assert_int_equal(write_records(&r, &b, 1), 0);
     struct shard *s = open_shard(&r, 1, NULL);
     EXPECT_BYTES(buf_bytes(&s->config), "founding");
     assert_true(apply_put(s, BYTES("\0\3mk"), BYTES("v")));
-    struct paxos_entry e = {.position = 2, .ballot = 9, .born = 9, .kind = PAXOS_CONFIG};
+    struct paxos_entry e = {.position = 2, .ballot = 9, .origin = 9, .kind = PAXOS_CONFIG};
     assert_true(shard_apply(s, &e, false, BYTES("skipped"), false));
     EXPECT_BYTES(buf_bytes(&s->config), "founding");
     e.position = 3;
@@ -344,13 +344,13 @@ TEST(a_joiner_does_not_go_back_to_a_configuration_before_its_own)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_birth b = birth(1, 4, 0, 8);
+    struct shard_record_update b = birth(1, 4, 0, 8);
     b.record.config = BYTES("with me");
     b.record.config_id = (struct paxos_id){5, 9};
     assert_int_equal(write_records(&r, &b, 1), 0);
     struct shard *s = open_shard(&r, 1, NULL);
     for (uint64_t p = 1; p <= 6; p++) {
-        struct paxos_entry e = {.position = p, .ballot = 9, .born = 9, .kind = PAXOS_CONFIG};
+        struct paxos_entry e = {.position = p, .ballot = 9, .origin = 9, .kind = PAXOS_CONFIG};
         assert_true(shard_apply(s, &e, true, p < 6 ? BYTES("without") : BYTES("later"), false));
         EXPECT_BYTES(buf_bytes(&s->config), p < 6 ? "with me" : "later");
     }

@@ -17,7 +17,7 @@ struct rig {
     struct buf key[KEYS];
     uint8_t bytes[512];       /* what values are made of */
     struct truth truth, twin; /* what is on the far side; what the near view should show */
-    struct rows *rows;
+    struct remote_rows *rows;
     struct view near, far;
     struct prng random, misses;
     uint32_t miss_ppm; /* of the far side's own source */
@@ -94,7 +94,7 @@ static struct rig *rig_new(uint64_t seed)
     prng_init(&r->random, seed);
     prng_init(&r->misses, seed + 1);
     for (size_t i = 0; i < sizeof r->bytes; i++) r->bytes[i] = (uint8_t)prng_u64(&r->random);
-    r->rows = rows_new();
+    r->rows = remote_rows_new();
     view_init(&r->near);
     view_init(&r->far);
     return r;
@@ -103,7 +103,7 @@ static struct rig *rig_new(uint64_t seed)
 static void rig_free(struct rig *r)
 {
     for (size_t i = 0; i < KEYS; i++) buf_deinit(&r->key[i]);
-    rows_free(r->rows);
+    remote_rows_free(r->rows);
     view_deinit(&r->near);
     view_deinit(&r->far);
     buf_deinit(&r->answer);
@@ -118,7 +118,7 @@ static void rig_fill(struct rig *r, size_t step)
 
 static void near_begin(struct rig *r)
 {
-    struct view_source source = rows_source(r->rows);
+    struct view_source source = remote_rows_source(r->rows);
     view_begin(&r->near, &source, 1000, 1, 1 << 16, 0, 4);
     r->twin = r->truth;
 }
@@ -130,7 +130,7 @@ static bool ask(struct rig *r, struct bytes lo, struct bytes hi, bool reverse, s
     buf_clear(&r->answer);
     r->single = !hi.size;
     buf_u8(&r->answer, 'x');
-    if (rows_encode(&r->far, lo, hi, reverse, bytes_max, &r->answer)) {
+    if (remote_rows_encode(&r->far, lo, hi, reverse, bytes_max, &r->answer)) {
         buf_drop_front(&r->answer, 1);
         return true;
     }
@@ -142,7 +142,7 @@ static bool ask(struct rig *r, struct bytes lo, struct bytes hi, bool reverse, s
 static bool take(struct rig *r)
 {
     struct reader in = reader_of(buf_bytes(&r->answer));
-    return rows_add(r->rows, &in, r->single) && reader_left(&in) == 0;
+    return remote_rows_add(r->rows, &in, r->single) && reader_remaining(&in) == 0;
 }
 
 static void fetch(struct rig *r, size_t lo, size_t hi, bool reverse, size_t bytes_max)
@@ -207,7 +207,7 @@ static void expect_missing(struct rig *r, size_t lo, size_t hi, bool reverse, st
                            struct bytes want_hi)
 {
     struct buf a = buf_copy(key_at(r, lo)), b = buf_copy(key_at(r, hi));
-    rows_missing(r->rows, &a, &b, reverse);
+    remote_rows_missing(r->rows, &a, &b, reverse);
     assert_true(bytes_equal(buf_bytes(&a), want_lo));
     assert_true(bytes_equal(buf_bytes(&b), want_hi));
     buf_deinit(&a), buf_deinit(&b);
@@ -227,9 +227,9 @@ TEST(a_key_is_known_present_or_absent_and_so_is_nothing_else)
         assert_int_equal(get(r, i - 1), i == 50 ? VIEW_MISS : VIEW_FOUND);
         assert_int_equal(get(r, i + 1), VIEW_MISS);
     }
-    rows_clear(r->rows);
+    remote_rows_clear(r->rows);
     assert_int_equal(get(r, 50), VIEW_MISS);
-    assert_int_equal(rows_bytes(r->rows), 0);
+    assert_int_equal(remote_rows_bytes(r->rows), 0);
     rig_free(r);
 }
 
@@ -277,9 +277,9 @@ TEST(a_range_that_comes_again_replaces_what_was_known_in_it)
     struct rig *r = rig_new(1);
     rig_fill(r, 2);
     fetch(r, 10, 60, false, SIZE_MAX);
-    size_t bytes = rows_bytes(r->rows);
+    size_t bytes = remote_rows_bytes(r->rows);
     fetch(r, 20, 50, false, SIZE_MAX);
-    assert_int_equal(rows_bytes(r->rows), bytes);
+    assert_int_equal(remote_rows_bytes(r->rows), bytes);
     for (size_t i = 20; i < 50; i++) r->truth.value[i] = (uint8_t)(i % 3);
     fetch(r, 20, 50, true, SIZE_MAX);
     assert_int_equal(range(r, 10, 60, false, UINT64_MAX), VIEW_ABSENT);
@@ -313,12 +313,12 @@ TEST(a_malformed_answer_is_refused_and_nothing_is_taken)
     assert_false(take_letters(r, "f", "b", "", 0));
     assert_false(take_letters(r, "b", "b", "", 0));
     assert_false(take_letters(r, "b", "", "", 0));
-    assert_int_equal(rows_bytes(r->rows), 0);
+    assert_int_equal(remote_rows_bytes(r->rows), 0);
 
     rig_fill(r, 2);
     assert_true(ask(r, key_at(r, 10), key_at(r, 30), false, SIZE_MAX));
     for (size_t size = r->answer.size; r->answer.size = --size, size > 0;) assert_false(take(r));
-    assert_int_equal(rows_bytes(r->rows), 0);
+    assert_int_equal(remote_rows_bytes(r->rows), 0);
     assert_true(take_letters(r, "b", "f", "be", 2));
     rig_free(r);
 }
@@ -342,7 +342,7 @@ static void fetch_missed(struct rig *r)
     struct view *v = &r->near;
     size_t bytes_max = prng_below(&r->misses, 200);
     assert_int_equal(v->refused, VIEW_ALLOWED);
-    rows_missing(r->rows, &v->miss_lo, &v->miss_hi, v->miss_reverse);
+    remote_rows_missing(r->rows, &v->miss_lo, &v->miss_hi, v->miss_reverse);
     struct bytes lo = buf_bytes(&v->miss_lo), hi = buf_bytes(&v->miss_hi);
     assert_true(lo.size > 0); /* something is missing, then */
     while (!ask(r, lo, hi, v->miss_reverse, bytes_max)) continue;
@@ -374,7 +374,7 @@ static void operate(struct rig *r)
 /* Another truth, of which nothing is known. */
 static void rig_renew(struct rig *r)
 {
-    rows_clear(r->rows);
+    remote_rows_clear(r->rows);
     rig_fill(r, 1 + prng_below(&r->random, 1 + prng_below(&r->random, 30)));
     r->miss_ppm = prng_below(&r->random, 4) ? 0 : 50000;
     r->fetches = r->fetches_max = 0;

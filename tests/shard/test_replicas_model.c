@@ -264,7 +264,7 @@ static void step_apply(struct model *m, struct site *s)
         const struct entry *e = &g->entry[shard->applied + 1 - g->base];
         if (!may_apply(m, s, shard, e)) break;
         struct paxos_entry p = {
-            .position = shard->applied + 1, .ballot = 9, .born = 9, .kind = e->kind};
+            .position = shard->applied + 1, .ballot = 9, .origin = 9, .kind = e->kind};
         assert_true(shard_apply(shard, &p, e->kind != PAXOS_NOOP, buf_bytes(&e->value), false));
     }
     check_shard(m, shard);
@@ -298,9 +298,9 @@ static void step_drop(struct model *m, struct site *s)
     settle(m, s);
     struct shard_record r =
         site_record(g, s->shard[g]->replica, s->shard[g]->slot_lo, s->shard[g]->slot_hi);
-    struct shard_birth b = {r, true};
+    struct shard_record_update b = {r, true};
     b.record.state = SHARD_DEAD;
-    if (shard_unborn(s->shard[g])) return; /* what waits to be born would go with it */
+    if (shard_has_unflushed_child(s->shard[g])) return; /* what waits to be born would go with it */
     site_close_shard(s, g);
     s->error = 0;
     (void)shard_write_records(&s->pool.io, s->engine, &b, 1, site_answer, s);
@@ -382,12 +382,12 @@ static void transfer(struct model *m, struct site *from, struct snapshot_out *o,
                                                       .replica = replica,
                                                       .header = snapshot_out_header(o),
                                                       .watermark = watermark,
-                                                      .gather_bytes = 1 + prng_below(&m->r, 20000),
+                                                      .ingest_bytes = 1 + prng_below(&m->r, 20000),
                                                       .begun = site_answer,
                                                       .ctx = to});
     assert_non_null(in);
     bool going = job(m, to, cut_ppm);
-    while (going && !to->error && !snapshot_in_whole(in)) {
+    while (going && !to->error && !snapshot_in_complete(in)) {
         site_next_chunk(from, o, &m->chunk);
         snapshot_in_chunk(in, buf_copy(buf_bytes(&m->chunk)), site_answer, to);
         going = job(m, to, cut_ppm);
@@ -451,7 +451,7 @@ static struct model *model_new(uint64_t seed, bool rocks)
         (void)group_new(m, (uint16_t)(g * SLOTS / 2), (uint16_t)((g + 1) * SLOTS / 2), 0,
                         BYTES("founding"));
     for (uint16_t i = 0; i < SITES; i++) {
-        struct shard_birth b[2] = {{site_record(0, i + 1, 0, SLOTS / 2), false},
+        struct shard_record_update b[2] = {{site_record(0, i + 1, 0, SLOTS / 2), false},
                                    {site_record(1, i + 1, SLOTS / 2, SLOTS), false}};
         b[0].record.config = b[1].record.config = BYTES("founding");
         site_init(&m->site[i], rocks);
@@ -502,7 +502,7 @@ static void step(struct model *m)
     case 16:
         if (prng_below(&m->r, 6) == 0) step_drop(m, s);
         break;
-    case 17: space_cache_turn(s->cache); break;
+    case 17: value_cache_end_iteration(s->cache); break;
     case 18:
         if (prng_below(&m->r, 4) == 0) step_merge(m);
         break;

@@ -22,7 +22,7 @@ struct replica {
     struct pool pool;
     struct engine_mem_disk *disk;
     struct engine *engine;
-    struct space_cache *cache;
+    struct value_cache *cache;
     struct shard *shard;
     uint64_t flushes;
     int error;
@@ -55,9 +55,9 @@ static void replica_open(struct replica *r, uint32_t miss_ppm, uint64_t seed)
     }
     r->engine = engine_mem_open(r->disk);
     engine_mem_set_miss(r->engine, miss_ppm, seed);
-    r->cache = space_cache_new(16u << 10);
+    r->cache = value_cache_new(16u << 10);
     if (!r->shard) { /* the first time */
-        struct shard_birth b = {.record = {.state = SHARD_LIVE, .replica = 1, .slot_hi = SLOTS}};
+        struct shard_record_update b = {.record = {.state = SHARD_LIVE, .replica = 1, .slot_hi = SLOTS}};
         assert_int_equal(shard_write_records_now(r->engine, &b, 1), 0);
     }
     r->shard = shard_new(&(struct shard_options){.io = &r->pool.io,
@@ -75,7 +75,7 @@ static void replica_close(struct replica *r)
 {
     pool_crash(&r->pool);
     shard_free(r->shard);
-    space_cache_free(r->cache);
+    value_cache_free(r->cache);
     engine_close(r->engine);
 }
 
@@ -89,7 +89,7 @@ static void replica_deinit(struct replica *r)
 static uint64_t digest(struct replica *r, uint64_t *keys)
 {
     uint64_t d;
-    assert_int_equal(space_digest(r->shard->space, &d, keys), ENGINE_FOUND);
+    assert_int_equal(layers_digest(r->shard->layers, &d, keys), ENGINE_FOUND);
     return d;
 }
 
@@ -136,7 +136,7 @@ static struct rig *rig_new(uint64_t seed, uint32_t miss_ppm)
     replica_open(&r->follower, miss_ppm, seed + 1);
     r->ballot = paxos_ballot_make(1, 1);
     r->now_ms = 1000000;
-    shard_lead(r->leader.shard, 1);
+    shard_begin_leading(r->leader.shard, 1);
     return r;
 }
 
@@ -163,7 +163,7 @@ static void run_command(void *ctx, struct view *v)
     r->command->fn(v, &r->args, &r->reply);
 }
 
-static void done(void *ctx, struct space_fetch *fetch)
+static void done(void *ctx, struct layers_fetch *fetch)
 {
     (void)ctx;
     assert_true(fetch->result != ENGINE_E_IO);
@@ -181,7 +181,7 @@ static enum shard_result evaluate(struct rig *r, const char *line, uint64_t *saw
     struct run run = {.args = {r->word, count}};
     run.command = command_find(&run.args, NULL);
     if (!run.command || !run.command->fn) fail_msg("no such command: %s", line);
-    struct shard_task task = {run_command, &run, run.command->spread != CMD_SPREAD_NONE, r->blocks};
+    struct shard_task task = {run_command, &run, run.command->fanout != CMD_FANOUT_NONE, r->blocks};
     for (;;) {
         buf_clear(&r->reply);
         run.reply = (struct reply){&r->reply, 2};
@@ -189,11 +189,11 @@ static enum shard_result evaluate(struct rig *r, const char *line, uint64_t *saw
             shard_evaluate(r->leader.shard, &r->view, &task, r->now_ms, prng_u64(&r->random), saw);
         if (result != SHARD_MISS) return result;
         task.block = ++r->misses % 12 == 0; /* a range longer than a fetch */
-        struct space_fetch f = {.done = done};
+        struct layers_fetch f = {.done = done};
         buf_append_bytes(&f.lo, buf_bytes(&r->view.miss_lo));
         buf_append_bytes(&f.hi, buf_bytes(&r->view.miss_hi));
         f.reverse = r->view.miss_reverse;
-        space_fetch(r->leader.shard->space, &f);
+        layers_fetch(r->leader.shard->layers, &f);
         pool_finish(&r->leader.pool);
         buf_deinit(&f.lo);
         buf_deinit(&f.hi);
@@ -208,7 +208,7 @@ static void propose(struct rig *r)
     struct proposed *p = &r->log[r->count++];
     p->entry = (struct paxos_entry){.position = s->next,
                                     .ballot = r->ballot,
-                                    .born = r->ballot,
+                                    .origin = r->ballot,
                                     .kind = PAXOS_DATA,
                                     .size = (uint32_t)s->batch.size};
     buf_append_bytes(&p->value, buf_bytes(&s->batch));
@@ -220,7 +220,7 @@ static void choose(struct rig *r)
 {
     if (r->chosen == r->count) return;
     struct proposed *p = &r->log[r->chosen++];
-    bool own = p->entry.born == r->ballot;
+    bool own = p->entry.origin == r->ballot;
     assert_true(shard_apply(r->leader.shard, &p->entry, true, buf_bytes(&p->value), own));
     assert_true(shard_apply(r->follower.shard, &p->entry, true, buf_bytes(&p->value), false));
 }
@@ -229,18 +229,18 @@ static void settle(struct rig *r)
 {
     propose(r);
     while (r->chosen < r->count) choose(r);
-    assert_int_equal(tally_of(&r->leader.shard->tally, 0).pending, 0);
+    assert_int_equal(key_counts_get(&r->leader.shard->key_counts, 0).pending, 0);
     same_state(&r->leader, &r->follower);
 }
 
 /* The leadership ends: what is proposed and not chosen is never chosen. Then it begins again. */
 static void lose(struct rig *r)
 {
-    shard_lost(r->leader.shard);
+    shard_end_leading(r->leader.shard);
     while (r->count > r->chosen) buf_deinit(&r->log[--r->count].value);
     r->ballot = paxos_ballot_make(paxos_ballot_round(r->ballot) + 1, 1);
     same_state(&r->leader, &r->follower);
-    shard_lead(r->leader.shard, r->leader.shard->applied + 1);
+    shard_begin_leading(r->leader.shard, r->leader.shard->applied + 1);
 }
 
 /* ctx: NULL, or a flag that says that all keys are locked. */
@@ -248,10 +248,10 @@ static bool touch(void *ctx, struct view *v, struct bytes row)
 {
     struct object o;
     if (ctx && *(bool *)ctx) return false;
-    if (row.data[2] == KEYS_ONCE_EXPIRY)
-        once_expire(v, row);
+    if (row.data[2] == KEYS_IDEMPOTENCY_EXPIRY)
+        idempotency_expire(v, row);
     else
-        (void)object_get(v, keys_user(row, KEYS_EXPIRY_HEAD), &o);
+        (void)object_get(v, keys_suffix(row, KEYS_EXPIRY_HEAD), &o);
     return false;
 }
 
@@ -351,8 +351,8 @@ static void random_run(uint64_t seed, uint32_t miss_ppm)
         case 17: (void)sweep(r, 1 + prng_below(&r->random, 300000), false); break;
         case 18: settle(r); break;
         }
-        space_cache_turn(r->leader.cache);
-        space_cache_turn(r->follower.cache);
+        value_cache_end_iteration(r->leader.cache);
+        value_cache_end_iteration(r->follower.cache);
     }
     settle(r);
     rig_free(r);
@@ -435,7 +435,7 @@ TEST(a_key_of_another_group_is_refused)
     uint64_t saw;
     assert_true(slot_of(BYTES("foo")) >= SLOTS);
     assert_int_equal(evaluate(r, "SET foo v", &saw), SHARD_REFUSED);
-    assert_int_equal(r->view.refused, VIEW_FOREIGN);
+    assert_int_equal(r->view.refused, VIEW_CROSS_GROUP);
     assert_int_equal(r->leader.shard->batch.size, 0);
     rig_free(r);
 }
@@ -443,7 +443,7 @@ TEST(a_key_of_another_group_is_refused)
 static bool apply_value(struct rig *r, struct bytes value)
 {
     struct shard *s = r->follower.shard;
-    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .born = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     return shard_apply(s, &e, true, value, false);
 }
 
@@ -654,11 +654,11 @@ TEST(kept_answers_go_as_keys_do)
     nothing = digest(&r->leader, &keys);
     for (int i = 0; i < 200; i++) {
         snprintf(line, sizeof line, "SYNOD ONCE t%d SET {%s}%d v PX %d", i, random_key(r, key), i,
-                 ONCE_KEEP_MS - 100 + i);
+                 IDEMPOTENCY_TTL_MS - 100 + i);
         (void)evaluate(r, line, &saw);
     }
     settle(r);
-    r->now_ms += ONCE_KEEP_MS;
+    r->now_ms += IDEMPOTENCY_TTL_MS;
     expire_all(r); /* the answers live through this millisecond */
     assert_int_equal(r->leader.shard->keys, 100);
     r->now_ms++;
@@ -757,7 +757,7 @@ TEST(active_expiry_after_a_restart_asks_for_what_is_not_in_memory)
     replica_close(&r->leader);
     replica_open(&r->leader, 1000000, 1);
     assert_int_equal(r->leader.shard->keys, 1);
-    shard_lead(r->leader.shard, r->leader.shard->applied + 1);
+    shard_begin_leading(r->leader.shard, r->leader.shard->applied + 1);
     r->now_ms += 20;
     int fetches = 0;
     for (enum sweep_result result; (result = sweep(r, 100000, false)) != SWEEP_DONE;) {
@@ -794,7 +794,7 @@ TEST(a_restart_knows_position_counts_time_and_chain_from_the_flush)
     assert_int_equal(after->applied, before.applied);
     assert_int_equal(after->flushed, before.applied);
     assert_int_equal(after->last_valid.position, before.last_valid.position);
-    assert_int_equal(after->last_valid.born, before.last_valid.born);
+    assert_int_equal(after->last_valid.origin, before.last_valid.origin);
     assert_int_equal(after->now_ms, before.now_ms);
     assert_int_equal(after->keys, before.keys);
     for (uint16_t s = 0; s < SLOTS; s++) assert_int_equal(shard_slot_keys(after, s), slot_keys[s]);

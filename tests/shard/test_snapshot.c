@@ -117,7 +117,7 @@ TEST(a_witness_begins_at_a_snapshots_position_and_has_no_data)
     struct snapshot_out *o = snapshot_out_new(from);
     site_close_shard(&r.to, 1);
     struct snapshot_in *in = site_install(&r.to, 1, 4, snapshot_out_header(o));
-    assert_true(snapshot_in_whole(in));
+    assert_true(snapshot_in_complete(in));
     assert_int_equal(site_finish(&r.to, in), 0);
     snapshot_in_free(in);
     snapshot_out_free(o);
@@ -201,12 +201,12 @@ TEST(what_was_cached_of_the_old_state_is_not_read_after_an_install)
     for (int i = 0; i < 3; i++) site_wipe(r.from.shard[1]), site_put(r.from.shard[1], 3, 1, "new");
     assert_int_equal(site_flush(&r.from, 1) + site_flush(&r.to, 1), 0);
     key_of(&key, 3, 1);
-    assert_int_equal(space_get(r.to.shard[1]->space, buf_bytes(&key), true, &value), ENGINE_FOUND);
+    assert_int_equal(layers_get(r.to.shard[1]->layers, buf_bytes(&key), true, &value), ENGINE_FOUND);
     EXPECT_BYTES(value, "old");
     struct snapshot_out *o = snapshot_out_new(r.from.shard[1]);
     site_close_shard(&r.to, 1);
     assert_int_equal(site_transfer(&r.from, o, &r.to, 1, 4), 0);
-    assert_int_equal(space_get(r.to.shard[1]->space, buf_bytes(&key), true, &value), ENGINE_FOUND);
+    assert_int_equal(layers_get(r.to.shard[1]->layers, buf_bytes(&key), true, &value), ENGINE_FOUND);
     EXPECT_BYTES(value, "new");
     snapshot_out_free(o);
     buf_deinit(&key);
@@ -226,10 +226,10 @@ TEST(a_transfer_goes_on_where_it_was_lost)
     site_close_shard(&r.to, 1);
     struct snapshot_in *in = site_install(&r.to, 1, 4, snapshot_out_header(o));
     uint32_t lost = 0;
-    while (!snapshot_in_whole(in)) {
+    while (!snapshot_in_complete(in)) {
         site_next_chunk(&r.from, o, &r.chunk);
         if (prng_below(&random, 3) == 0 || (snapshot_out_ended(o) && lost++ < 2)) {
-            assert_true(snapshot_out_seek(o, snapshot_in_after(in)));
+            assert_true(snapshot_out_seek(o, snapshot_in_last_key(in)));
             continue;
         }
         assert_int_equal(site_take(&r.to, in, buf_bytes(&r.chunk)), 0);
@@ -316,7 +316,7 @@ static int hostile(struct rig *r, struct snapshot_in *in, struct bytes header, s
     buf_clear(&r->chunk);
     buf_u8(&r->chunk, 1);
     buf_u8(&r->chunk, 0);
-    buf_blob(&r->chunk, snapshot_in_after(in));
+    buf_blob(&r->chunk, snapshot_in_last_key(in));
     buf_append_bytes(&r->chunk, pairs);
     buf_u64(&r->chunk, hash64(buf_bytes(&r->chunk), reader_u64(&seed)));
     return site_take(&r->to, in, buf_bytes(&r->chunk));
@@ -420,7 +420,7 @@ TEST(the_later_configuration_stays_and_the_id_does_too)
         struct rig r;
         rig_init(&r, false);
         fill(&r.from, 1, 5, 10);
-        struct paxos_entry e = {.position = 6, .ballot = 9, .born = 9, .kind = PAXOS_CONFIG};
+        struct paxos_entry e = {.position = 6, .ballot = 9, .origin = 9, .kind = PAXOS_CONFIG};
         assert_true(shard_apply(r.from.shard[1], &e, true, BYTES("theirs"), false));
         assert_int_equal(site_flush(&r.from, 1), 0);
         site_close_shard(&r.to, 1);
@@ -529,7 +529,7 @@ TEST(a_full_disk_delays_an_install_and_breaks_nothing)
     engine_mem_set_full(r.to.disk, false);
     in = site_install(&r.to, 1, 4, snapshot_out_header(o));
     uint32_t refused = 0;
-    while (!snapshot_in_whole(in)) {
+    while (!snapshot_in_complete(in)) {
         site_next_chunk(&r.from, o, &r.chunk);
         engine_mem_set_full(r.to.disk, true);
         int error = site_take(&r.to, in, buf_bytes(&r.chunk));
@@ -612,10 +612,10 @@ static bool crash_after(struct rig *r, struct snapshot_out *o, uint32_t steps, b
                                                                .replica = 4,
                                                                .header = snapshot_out_header(o),
                                                                .watermark = 3,
-                                                               .gather_bytes = SITE_GATHER,
+                                                               .ingest_bytes = SITE_GATHER,
                                                                .begun = site_answer,
                                                                .ctx = &r->to});
-        else if (snapshot_in_whole(in)) {
+        else if (snapshot_in_complete(in)) {
             snapshot_in_finish(in, site_answer, &r->to);
             over = true;
         } else {

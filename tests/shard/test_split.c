@@ -17,7 +17,7 @@ static bool has(struct shard *s, uint16_t slot, uint32_t n)
     struct buf key = {0};
     struct bytes value;
     key_of(&key, slot, n);
-    enum engine_result r = space_get(s->space, buf_bytes(&key), true, &value);
+    enum engine_result r = layers_get(s->layers, buf_bytes(&key), true, &value);
     buf_deinit(&key);
     assert_true(r == ENGINE_FOUND || r == ENGINE_ABSENT);
     return r == ENGINE_FOUND;
@@ -51,7 +51,7 @@ static void flush_bears(bool rocks)
     assert_int_equal(s.shard[1]->slot_hi, 5);
     assert_int_equal(s.shard[1]->keys, 10);
     assert_int_equal(keys_of(s.shard[1]), 10);
-    assert_true(shard_unborn(s.shard[1]));
+    assert_true(shard_has_unflushed_child(s.shard[1]));
     assert_int_equal(s.born, 0);
 
     restart(&s); /* too early: as if it had not been */
@@ -68,7 +68,7 @@ static void flush_bears(bool rocks)
     assert_int_equal(s.born, 0);
     pool_finish(&s.pool);
     assert_int_equal(s.born, 1u << 2);
-    assert_false(shard_unborn(s.shard[1]));
+    assert_false(shard_has_unflushed_child(s.shard[1]));
     for (int again = 0; again < 2; again++, restart(&s)) {
         struct shard *one = s.shard[1], *two = s.shard[2];
         assert_int_equal(one->slot_hi, 5);
@@ -81,7 +81,7 @@ static void flush_bears(bool rocks)
         assert_int_equal(two->replica, 3);
         assert_int_equal(two->applied, 17);
         assert_int_equal(two->last_valid.position, 17);
-        assert_int_equal(two->last_valid.born, 9);
+        assert_int_equal(two->last_valid.origin, 9);
         assert_int_equal(two->config_id.position, 17);
         assert_int_equal(two->objid_base, 500);
         assert_int_equal(two->now_ms, one->now_ms);
@@ -124,7 +124,7 @@ TEST(a_failed_flush_bears_nothing_and_the_next_one_does)
     engine_mem_set_full(s.disk, true);
     assert_int_equal(site_flush(&s, 1), -ENOSPC);
     assert_int_equal(s.born, 0);
-    assert_true(shard_unborn(s.shard[1]));
+    assert_true(shard_has_unflushed_child(s.shard[1]));
     site_put(s.shard[1], 0, 1, "meanwhile");
     site_split(s.shard[1], 3, 2); /* another, that waits for the flush after */
     engine_mem_set_full(s.disk, false);
@@ -271,7 +271,7 @@ static int act(struct shard *s, struct view *v, struct act *a)
 static void choose_batch(struct shard *s)
 {
     struct buf v = {0};
-    struct paxos_entry e = {.position = s->next, .ballot = 9, .born = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {.position = s->next, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     buf_append_bytes(&v, buf_bytes(&s->batch));
     shard_proposed(s);
     assert_true(shard_apply(s, &e, true, buf_bytes(&v), true));
@@ -287,15 +287,15 @@ TEST(a_split_is_alone_in_its_entry_and_nothing_is_written_behind_it_until_it_is_
     struct shard *one = s.shard[1];
     struct act low = {.slot = 1, .write = true}, high = {.slot = 6, .write = true},
                split = {.group = 2, .at = 5}, read = {.slot = 6}, wipe = {.wipe = true};
-    shard_lead(one, one->applied + 1);
+    shard_begin_leading(one, one->applied + 1);
     assert_int_equal(act(one, &v, &high), VIEW_ALLOWED);
     uint64_t objid = high.objid;
     assert_int_equal(objid, 501ull << 16);              /* objid_base and position */
-    assert_int_equal(act(one, &v, &split), VIEW_LATER); /* the batch has something */
+    assert_int_equal(act(one, &v, &split), VIEW_RETRY_LATER); /* the batch has something */
     choose_batch(one);
     assert_int_equal(act(one, &v, &split), VIEW_ALLOWED);
-    assert_int_equal(act(one, &v, &low), VIEW_LATER);
-    assert_int_equal(act(one, &v, &wipe), VIEW_LATER);
+    assert_int_equal(act(one, &v, &low), VIEW_RETRY_LATER);
+    assert_int_equal(act(one, &v, &wipe), VIEW_RETRY_LATER);
     assert_int_equal(act(one, &v, &read), VIEW_ALLOWED); /* reads go on */
     assert_int_equal(read.found, VIEW_FOUND);
     assert_int_equal(sweep_step(one, &v, &(struct sweep_step){.now_ms = 5000, .budget_ns = 1}),
@@ -303,20 +303,20 @@ TEST(a_split_is_alone_in_its_entry_and_nothing_is_written_behind_it_until_it_is_
     shard_check(one);
     choose_batch(one);
     assert_int_equal(act(one, &v, &low), VIEW_ALLOWED);
-    assert_int_equal(act(one, &v, &high), VIEW_FOREIGN);
-    assert_int_equal(act(one, &v, &read), VIEW_FOREIGN);
+    assert_int_equal(act(one, &v, &high), VIEW_CROSS_GROUP);
+    assert_int_equal(act(one, &v, &read), VIEW_CROSS_GROUP);
     choose_batch(one);
     shard_check(one);
-    shard_lost(one);
+    shard_end_leading(one);
     assert_int_equal(site_flush(&s, 1), 0);
 
     struct shard *two = s.shard[2];
-    shard_lead(two, two->applied + 1);
+    shard_begin_leading(two, two->applied + 1);
     assert_int_equal(act(two, &v, &read), VIEW_ALLOWED);
     assert_int_equal(read.found, VIEW_FOUND);
     assert_int_equal(act(two, &v, &high), VIEW_ALLOWED);
     assert_int_equal(high.objid, 503ull << 16); /* its first position is 3 */
-    assert_int_equal(act(two, &v, &low), VIEW_FOREIGN);
+    assert_int_equal(act(two, &v, &low), VIEW_CROSS_GROUP);
     view_deinit(&v);
     site_deinit(&s);
 }
@@ -330,14 +330,14 @@ TEST(a_split_that_is_lost_leaves_the_group_whole)
     struct shard *one = s.shard[1];
     struct act high = {.slot = 6, .write = true}, split = {.group = 2, .at = 5};
     for (int proposed = 0; proposed < 2; proposed++) {
-        shard_lead(one, one->applied + 1);
+        shard_begin_leading(one, one->applied + 1);
         assert_int_equal(act(one, &v, &split), VIEW_ALLOWED);
         if (proposed) shard_proposed(one);
-        shard_lost(one);
-        shard_lead(one, one->applied + 1);
+        shard_end_leading(one);
+        shard_begin_leading(one, one->applied + 1);
         assert_int_equal(act(one, &v, &high), VIEW_ALLOWED);
         choose_batch(one);
-        shard_lost(one);
+        shard_end_leading(one);
         shard_check(one);
         assert_int_equal(one->slot_hi, 8);
     }
@@ -353,16 +353,16 @@ TEST(a_split_waits_for_a_configuration_that_was_proposed_before_it)
     view_init(&v);
     struct shard *one = s.shard[1];
     struct act high = {.slot = 6, .write = true}, split = {.group = 2, .at = 5};
-    shard_lead(one, 1);
-    shard_passed(one);
-    assert_int_equal(act(one, &v, &split), VIEW_LATER);
+    shard_begin_leading(one, 1);
+    shard_proposed_config(one);
+    assert_int_equal(act(one, &v, &split), VIEW_RETRY_LATER);
     assert_int_equal(act(one, &v, &high), VIEW_ALLOWED); /* at position 2 */
-    struct paxos_entry e = {.position = 1, .ballot = 9, .born = 9, .kind = PAXOS_CONFIG};
+    struct paxos_entry e = {.position = 1, .ballot = 9, .origin = 9, .kind = PAXOS_CONFIG};
     assert_true(shard_apply(one, &e, true, BYTES("others"), true));
     choose_batch(one);
     assert_int_equal(act(one, &v, &split), VIEW_ALLOWED);
     choose_batch(one);
-    shard_lost(one);
+    shard_end_leading(one);
     assert_int_equal(site_flush(&s, 1), 0);
     EXPECT_BYTES(buf_bytes(&s.shard[2]->config), "others");
     assert_int_equal(s.shard[2]->applied, 3);
@@ -399,15 +399,15 @@ TEST(a_split_outside_the_group_of_itself_or_with_company_is_refused)
     rig_init(&s, false);
     view_init(&v);
     struct act split = {.group = 2};
-    shard_lead(s.shard[1], 1);
+    shard_begin_leading(s.shard[1], 1);
     for (uint16_t at = 8; at < 10; at++) {
         split.at = at;
-        assert_int_equal(act(s.shard[1], &v, &split), VIEW_FOREIGN);
+        assert_int_equal(act(s.shard[1], &v, &split), VIEW_CROSS_GROUP);
     }
-    shard_lost(s.shard[1]);
+    shard_end_leading(s.shard[1]);
     struct buf bad = {0}, key = {0};
     for (int i = 0; i < 6; i++) {
-        struct paxos_entry e = {.position = 1, .ballot = 9, .born = 9, .kind = PAXOS_DATA};
+        struct paxos_entry e = {.position = 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
         value_begin(&bad);
         key_of(&key, 1, 1);
         if (i == 1) effects_put(&bad, buf_bytes(&key), BYTES("v"));
@@ -552,9 +552,9 @@ TEST(a_sealed_group_is_neither_read_nor_written_until_it_is_opened)
     struct shard *one = s.shard[1];
     struct act write = {.slot = 6, .write = true}, read = {.slot = 6}, seal = {.seal = true},
                open = {.open = true}, split = {.group = 2, .at = 5};
-    shard_lead(one, 1);
+    shard_begin_leading(one, 1);
     assert_int_equal(act(one, &v, &seal), VIEW_ALLOWED);
-    assert_int_equal(act(one, &v, &write), VIEW_LATER);
+    assert_int_equal(act(one, &v, &write), VIEW_RETRY_LATER);
     choose_batch(one);
     assert_int_equal(one->sealed, 1);
     assert_int_equal(act(one, &v, &write), VIEW_SEALED);
@@ -562,14 +562,14 @@ TEST(a_sealed_group_is_neither_read_nor_written_until_it_is_opened)
     assert_int_equal(act(one, &v, &split), VIEW_SEALED);
     assert_int_equal(sweep_step(one, &v, &(struct sweep_step){.now_ms = 5000, .budget_ns = 1}),
                      SWEEP_WAIT);
-    shard_lost(one);
+    shard_end_leading(one);
     struct buf value = {0}, key = {0};
-    struct paxos_entry e = {.position = 2, .ballot = 9, .born = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {.position = 2, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     value_begin(&value);
     key_of(&key, 1, 1);
     effects_put(&value, buf_bytes(&key), BYTES("v"));
     assert_false(shard_apply(one, &e, true, buf_bytes(&value), false));
-    shard_lead(one, 2);
+    shard_begin_leading(one, 2);
     assert_int_equal(act(one, &v, &open), VIEW_ALLOWED);
     choose_batch(one);
     assert_int_equal(one->sealed, 0);

@@ -434,13 +434,13 @@ TEST(keys_outside_the_slots_are_refused)
     view_put(&r->view, bytes_of("\0\3a", 3), BYTES("v"));
     assert_int_equal(r->view.refused, VIEW_ALLOWED);
     view_put(&r->view, bytes_of("\0\4a", 3), BYTES("v"));
-    assert_int_equal(r->view.refused, VIEW_FOREIGN);
+    assert_int_equal(r->view.refused, VIEW_CROSS_GROUP);
     rig_begin(r);
     view_del(&r->view, bytes_of("\1\0a", 3));
-    assert_int_equal(r->view.refused, VIEW_FOREIGN);
+    assert_int_equal(r->view.refused, VIEW_CROSS_GROUP);
     rig_begin(r);
     view_trash(&r->view, bytes_of("\0", 1));
-    assert_int_equal(r->view.refused, VIEW_FOREIGN);
+    assert_int_equal(r->view.refused, VIEW_CROSS_GROUP);
     assert_false(view_wrote(&r->view));
     rig_free(r);
 }

@@ -16,7 +16,7 @@ struct one {               /* of the twin */
 };
 
 struct twin {
-    struct waits w;
+    struct wait_table w;
     struct one one[WAITERS];
     uint64_t orders;
 };
@@ -95,7 +95,7 @@ TEST(whoever_a_naive_twin_would_wake_is_woken)
         }
         waits_written_all(&t.w, wake, &t);
         assert_int_equal(t.w.count, 0);
-        assert_null(t.w.rows.slots);
+        assert_null(t.w.queues.slots);
     }
 }
 
@@ -107,7 +107,7 @@ static void count(void *ctx, void *who)
 
 TEST(who_is_woken_and_stays_can_be_woken_again)
 {
-    struct waits w = {0};
+    struct wait_table w = {0};
     int woken = 0;
     struct waits_item items[] = {{BYTES("a"), 1}, {BYTES("a"), 1}, {BYTES("b"), 0}};
     struct waiter *x = waits_add(&w, &woken, 5, items, 3);

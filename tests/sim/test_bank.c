@@ -8,7 +8,7 @@
 
 /* A bank that does everything right, one thing after another, unless a test tampers with it. */
 struct bank_twin {
-    struct bank_judge j;
+    struct bank_checker j;
     struct bank_view now;
     int64_t pair[2];
 };
@@ -16,7 +16,7 @@ struct bank_twin {
 static void setup(struct bank_twin *k)
 {
     *k = (struct bank_twin){0};
-    bank_judge_init(&k->j, TELLERS, ACCOUNTS);
+    bank_checker_init(&k->j, TELLERS, ACCOUNTS);
 }
 
 static void apply(struct bank_twin *k, uint32_t teller, uint32_t serial, uint32_t low,
@@ -54,7 +54,7 @@ static bool transfer(struct bank_twin *k, uint32_t teller)
     do {                                                                                           \
         if (call) fail_msg("%s is not caught", #call);                                             \
         if (!strstr((k)->j.why, words)) fail_msg("'%s' does not say '%s'", (k)->j.why, words);     \
-        bank_judge_deinit(&(k)->j);                                                                \
+        bank_checker_deinit(&(k)->j);                                                                \
     } while (0)
 
 /* ---- what is right ---- */
@@ -68,7 +68,7 @@ TEST(a_sequence_of_transfers_and_audits_is_right)
         GOOD(&k, transfer(&k, i % TELLERS));
         GOOD(&k, audit(&k));
     }
-    bank_judge_deinit(&k.j);
+    bank_checker_deinit(&k.j);
 }
 
 TEST(a_transfer_without_an_answer_is_done_at_once_or_late_or_never)
@@ -86,7 +86,7 @@ TEST(a_transfer_without_an_answer_is_done_at_once_or_late_or_never)
     GOOD(&k, audit(&k));
     GOOD(&k, transfer(&k, 0));
     assert_int_equal(k.now.counter[0], 5);
-    bank_judge_deinit(&k.j);
+    bank_checker_deinit(&k.j);
 }
 
 TEST(an_audit_may_see_a_transfer_or_not_while_it_goes_on)
@@ -99,7 +99,7 @@ TEST(an_audit_may_see_a_transfer_or_not_while_it_goes_on)
     GOOD(&k, transfer(&k, 1));
     GOOD(&k, bank_audit_done(&k.j, &late, &k.now));
     GOOD(&k, bank_audit_done(&k.j, &early, &was));
-    bank_judge_deinit(&k.j);
+    bank_checker_deinit(&k.j);
 }
 
 /* What a teller of the random bank is about. */
@@ -134,7 +134,7 @@ TEST(random_histories_that_are_right_pass)
                 q->applied = true;
             } else if (q->serial && q == &p[t] && dice < 8) {
                 GOOD(&k, q->applied ? bank_transfer_done(&k.j, t, q->serial, q->counter, q->before)
-                                    : bank_transfer_refused(&k.j, t, q->serial));
+                                    : bank_transfer_rejected(&k.j, t, q->serial));
                 q->serial = 0;
             } else if (q == &p[t] && dice == 8) {
                 lost[t] = *q;
@@ -143,7 +143,7 @@ TEST(random_histories_that_are_right_pass)
                 GOOD(&k, audit(&k));
             }
         }
-        bank_judge_deinit(&k.j);
+        bank_checker_deinit(&k.j);
     }
 }
 
@@ -302,7 +302,7 @@ TEST(a_refused_transfer_that_is_done_is_caught)
     GOOD(&k, transfer(&k, 0));
     (void)bank_transfer_sent(&k.j, 0); /* never answered: so the count is possible */
     uint32_t serial = bank_transfer_sent(&k.j, 0);
-    GOOD(&k, bank_transfer_refused(&k.j, 0, serial));
+    GOOD(&k, bank_transfer_rejected(&k.j, 0, serial));
     apply(&k, 0, serial, 1, 4);
     BAD(&k, "was refused, and is done", audit(&k));
 }
@@ -314,7 +314,7 @@ TEST(a_transfer_that_was_seen_before_it_is_refused_is_caught)
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     apply(&k, 0, serial, 1, 4);
     GOOD(&k, audit(&k));
-    BAD(&k, "had been done", bank_transfer_refused(&k.j, 0, serial));
+    BAD(&k, "had been done", bank_transfer_rejected(&k.j, 0, serial));
 }
 
 TEST(refusals_leave_the_bounds_exact)
@@ -323,7 +323,7 @@ TEST(refusals_leave_the_bounds_exact)
     setup(&k);
     GOOD(&k, transfer(&k, 0));
     for (int i = 0; i < 3; i++)
-        GOOD(&k, bank_transfer_refused(&k.j, 0, bank_transfer_sent(&k.j, 0)));
+        GOOD(&k, bank_transfer_rejected(&k.j, 0, bank_transfer_sent(&k.j, 0)));
     GOOD(&k, transfer(&k, 0));
     uint32_t serial = bank_transfer_sent(&k.j, 0);
     BAD(&k, "of 6 transfers 3 were refused", bank_transfer_done(&k.j, 0, serial, 4, 5));
@@ -347,7 +347,7 @@ TEST(a_pair_is_absent_then_of_one_value_then_of_another)
     GOOD(&k, bank_pair_read(&k.j, bank_pair_read_sent(&k.j), second, second));
     GOOD(&k, bank_pair_read(&k.j, bank_pair_read_sent(&k.j), lost, lost));
     GOOD(&k, bank_pair_read(&k.j, early, 0, 0));
-    bank_judge_deinit(&k.j);
+    bank_checker_deinit(&k.j);
 }
 
 TEST(a_torn_pair_is_caught)
@@ -385,12 +385,12 @@ TEST(a_pair_that_was_refused_and_is_there_is_caught)
     struct bank_twin k;
     setup(&k);
     uint32_t value = bank_pair_sent(&k.j);
-    GOOD(&k, bank_pair_refused(&k.j, value));
+    GOOD(&k, bank_pair_rejected(&k.j, value));
     BAD(&k, "was refused", bank_pair_read(&k.j, 0, value, value));
     setup(&k);
     value = bank_pair_sent(&k.j);
     GOOD(&k, bank_pair_read(&k.j, 0, value, value));
-    BAD(&k, "had been read", bank_pair_refused(&k.j, value));
+    BAD(&k, "had been read", bank_pair_rejected(&k.j, value));
 }
 
 TEST_MAIN

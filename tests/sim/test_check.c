@@ -195,14 +195,14 @@ struct cell {
 
 static bool cell_is(const struct cell *c, struct check_value v)
 {
-    return c->there == v.there && (!c->there || bytes_equal(bytes_str(c->text), v.bytes));
+    return c->there == v.present && (!c->there || bytes_equal(bytes_str(c->text), v.bytes));
 }
 
 static void cell_set(struct cell *c, struct check_value v)
 {
-    c->there = v.there;
+    c->there = v.present;
     snprintf(c->text, sizeof c->text, "%.*s", (int)v.bytes.size,
-             v.there ? (const char *)v.bytes.data : "");
+             v.present ? (const char *)v.bytes.data : "");
 }
 
 static struct check_value flag(bool set)
@@ -254,7 +254,7 @@ static struct check_value do_op(struct cell *c, const struct check_op *op, char 
 
 static bool value_equal(struct check_value a, struct check_value b)
 {
-    return a.there == b.there && (!a.there || bytes_equal(a.bytes, b.bytes));
+    return a.present == b.present && (!a.present || bytes_equal(a.bytes, b.bytes));
 }
 
 static bool brute_search(struct brute *b, struct cell at)

@@ -42,7 +42,7 @@ TEST(each_kind_is_counted_by_hand)
         {{.kind = JOBS_GROUP}, "acct=2 teller=1 pair=1 h1=1 "},
         {{.kind = JOBS_BANK}, "acct:1=-7 acct:22=7 teller:0=3 "},
         {{.kind = JOBS_WORDS}, "string=4 a=13 t=8 p=4 hash=1 h=2 "},
-        {{.kind = JOBS_CHOKES, .chokes = 'x'}, "string=4 a=13 t=8 p=4 hash=1 h=2 "},
+        {{.kind = JOBS_FAILING, .failing_letter = 'x'}, "string=4 a=13 t=8 p=4 hash=1 h=2 "},
         {{.kind = JOBS_TASKS, .tasks = 5}, "rest0=3 n=5 rest1=5 rest2=2 "},
     };
     struct jobs_records r;
@@ -54,7 +54,7 @@ TEST(each_kind_is_counted_by_hand)
         expect(&rows, is[i].rows);
     }
     jobs_rows_clear(&rows);
-    assert_false(jobs_expected(&(struct jobs_plan){.kind = JOBS_CHOKES, .chokes = 'h'}, &r, &rows));
+    assert_false(jobs_expected(&(struct jobs_plan){.kind = JOBS_FAILING, .failing_letter = 'h'}, &r, &rows));
     assert_false(jobs_records_add(&r, BYTES("h1"), BYTES("hash"), BYTES("")));
     jobs_rows_deinit(&rows);
     buf_deinit(&r.blobs);
@@ -97,10 +97,10 @@ TEST(a_job_fails_only_for_what_there_was)
     assert_true(jobs_may_fail(JOBS_FAULTS, lost));
     assert_true(jobs_may_fail(JOBS_DROPPED, lost));
     assert_false(jobs_may_fail(0, lost));
-    assert_false(jobs_may_fail(JOBS_CHOKED, lost));
-    assert_true(jobs_may_fail(JOBS_CHOKED, planted));
+    assert_false(jobs_may_fail(JOBS_HIT_FAILING_KEY, lost));
+    assert_true(jobs_may_fail(JOBS_HIT_FAILING_KEY, planted));
     assert_false(jobs_may_fail(JOBS_FAULTS | JOBS_DROPPED, planted));
-    assert_false(jobs_may_fail(JOBS_FAULTS | JOBS_DROPPED | JOBS_CHOKED, strange));
+    assert_false(jobs_may_fail(JOBS_FAULTS | JOBS_DROPPED | JOBS_HIT_FAILING_KEY, strange));
 }
 
 TEST_MAIN

@@ -21,7 +21,7 @@ static void live(uint64_t seed, int commands)
     struct buf request = {0}, expected = {0};
     world_init(&w);
     prng_init(&random, seed);
-    struct twin *t = twin_new("key", &random);
+    struct model *t = model_new("key", &random);
     while (commands--) {
         buf_clear(&request), buf_clear(&expected);
         w.once = prng_below(&random, 8); /* else it is run twice, and all is checked */
@@ -29,19 +29,19 @@ static void live(uint64_t seed, int commands)
         if (prng_below(&random, 10) == 0) late_ms = (int64_t)prng_below(&random, 3000);
         w.now_ms = now_ms - late_ms > written_ms ? now_ms - late_ms : written_ms;
         if (prng_below(&random, 3))
-            twin_change(t, (uint64_t)now_ms, &request, &expected);
+            model_next_write(t, (uint64_t)now_ms, &request, &expected);
         else
-            twin_look(t, (uint32_t)prng_below(&random, TWIN_LOOKS), (uint64_t)now_ms, &request,
+            model_next_read(t, (uint32_t)prng_below(&random, MODEL_READ_KINDS), (uint64_t)now_ms, &request,
                       &expected);
         struct bytes whole = run(&w, &request);
         if (w.wrote) written_ms = w.now_ms;
         if (!bytes_equal(whole, buf_bytes(&expected)) &&
-            !twin_allows(t, buf_bytes(&expected), whole))
+            !model_accepts_reply(t, buf_bytes(&expected), whole))
             fail_msg("seed %d: %.*s is answered %.*s, not %.*s", (int)seed, (int)request.size,
                      (const char *)request.data, (int)whole.size, (const char *)whole.data,
                      (int)expected.size, (const char *)expected.data);
     }
-    twin_free(t);
+    model_free(t);
     buf_deinit(&request), buf_deinit(&expected);
     world_deinit(&w);
 }

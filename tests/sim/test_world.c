@@ -284,7 +284,7 @@ TEST(frames_are_lost_doubled_and_reordered_whole_and_only_those_that_may_be)
                              .jitter_ns = 1000,
                              .split_ppm = 300000,
                              .drop_ppm = 200000,
-                             .double_ppm = 200000,
+                             .duplicate_ppm = 200000,
                              .delay_ppm = 200000,
                              .delay_ns = 5 * MILLISECOND};
     toy_start(&a, w, 0, false);
@@ -384,7 +384,7 @@ TEST(time_may_pass_between_two_readings_of_the_clock_in_one_turn)
     struct toy t = {0};
     struct world *w = toy_world(8);
     toy_start(&t, w, 0, false);
-    *world_cpu(w, 0) = (struct world_cpu){.stall_ppm = 500000, .stall_ns = SECOND, .turn_ns = 1};
+    *world_cpu(w, 0) = (struct world_cpu){.stall_ppm = 500000, .stall_ns = SECOND, .iteration_ns = 1};
     uint64_t jumps = 0, last = 0;
     for (int turn = 0; turn < 50; turn++) {
         world_enter(w, 0);
@@ -400,7 +400,7 @@ TEST(time_may_pass_between_two_readings_of_the_clock_in_one_turn)
         world_run(w, world_now(w) + 4 * SECOND, NULL);
     }
     assert_true(jumps > 100);
-    *world_cpu(w, 0) = (struct world_cpu){.turn_ns = 1};
+    *world_cpu(w, 0) = (struct world_cpu){.iteration_ns = 1};
     world_run(w, world_now(w) + 100 * SECOND, NULL);
     assert_true(t.turns > 0);
     assert_true(io_now(t.io) > last);
@@ -483,7 +483,7 @@ TEST(a_crash_keeps_what_was_completed_and_tears_only_what_was_under_way)
             uint64_t word[IO_BLOCK / 8];
             const struct lane *l = &was[(b - 1) % 4];
             size_t right = 0;
-            assert_int_equal(io_file_read_now(t.io, t.file, word, IO_BLOCK, (b - 1) * IO_BLOCK),
+            assert_int_equal(io_file_read_blocking(t.io, t.file, word, IO_BLOCK, (b - 1) * IO_BLOCK),
                              IO_BLOCK);
             for (size_t k = 0; k < IO_BLOCK / 8; k++) {
                 assert_true(word[k] == b || word[k] == 0);
@@ -536,7 +536,7 @@ TEST(a_failing_write_says_so_and_a_full_disk_creates_nothing)
     assert_int_equal(t.failures, 4);
     struct io_file *f;
     world_disk(w, 0)->taken = world_disk(w, 0)->capacity - LOG_BLOCKS * IO_BLOCK - 100;
-    assert_int_equal(io_room(t.io), 100);
+    assert_int_equal(io_disk_free_bytes(t.io), 100);
     assert_int_equal(io_file_open(t.io, "other", IO_BLOCK, &f), -ENOSPC);
     assert_int_equal(io_file_open(t.io, "other", 0, &f), -ENOENT);
     toy_kill(&t, WORLD_EXIT);
@@ -558,7 +558,7 @@ TEST(names_are_listed_in_order_renamed_over_and_removed)
     struct io_file *f;
     for (int i = 0; i < 4; i++) {
         assert_int_equal(io_file_open(t.io, all[i], IO_BLOCK, &f), 0);
-        assert_int_equal(io_file_write_now(t.io, f, all[i], 5, 0), 0);
+        assert_int_equal(io_file_write_blocking(t.io, f, all[i], 5, 0), 0);
         io_file_close(t.io, f);
     }
     assert_int_equal(io_file_rename(t.io, "log-3", "log-1"), 0);
@@ -568,7 +568,7 @@ TEST(names_are_listed_in_order_renamed_over_and_removed)
     toy_start(&t, w, 0, false);
     char text[6] = "";
     assert_int_equal(io_file_open(t.io, "log-1", 0, &f), 0);
-    assert_int_equal(io_file_read_now(t.io, f, text, 5, 0), 5);
+    assert_int_equal(io_file_read_blocking(t.io, f, text, 5, 0), 5);
     assert_string_equal(text, "log-3");
     io_file_list(t.io, "", name_each, &names);
     EXPECT_BYTES(buf_bytes(&names), "log-1 log-2 ");

@@ -29,7 +29,7 @@ struct state {
 enum { PINS = 4 };
 
 struct kept {
-    struct space_pin *pin;
+    struct layers_pin *pin;
     struct state state;
 };
 
@@ -94,13 +94,13 @@ static void space_change(struct model *m, const struct change *c)
     uint8_t room[9000];
     switch (c->type) {
     case PUT:
-        space_put(m->w.space, c->position, key_name(c->which, key), value_bytes(c->value, room));
+        layers_put(m->w.space, c->position, key_name(c->which, key), value_bytes(c->value, room));
         break;
-    case DEL: space_del(m->w.space, c->position, key_name(c->which, key)); break;
-    case WIPE: space_wipe(m->w.space, c->position); break;
+    case DEL: layers_del(m->w.space, c->position, key_name(c->which, key)); break;
+    case WIPE: layers_wipe(m->w.space, c->position); break;
     case TRASH:
         (void)snprintf(key, sizeof key, "s%03u/", c->which);
-        space_trash(m->w.space, c->position, bytes_str(key));
+        layers_trash(m->w.space, c->position, bytes_str(key));
         break;
     }
 }
@@ -140,7 +140,7 @@ static void step_apply(struct model *m)
 {
     uint64_t position = m->applied_at + prng_below(&m->r, m->last - m->applied_at + 1);
     model_apply(m, position);
-    space_set_applied(m->w.space, position);
+    layers_set_applied(m->w.space, position);
 }
 
 static void step_drop(struct model *m)
@@ -148,7 +148,7 @@ static void step_drop(struct model *m)
     m->changes = 0;
     m->last = m->applied_at;
     refold(m);
-    space_drop_pending(m->w.space);
+    layers_drop_pending(m->w.space);
 }
 
 static void step_flush(struct model *m)
@@ -156,7 +156,7 @@ static void step_flush(struct model *m)
     char record[32];
     bool fresh = !m->has_frozen;
     (void)snprintf(record, sizeof record, "%llu", (unsigned long long)m->applied_at);
-    if (!space_flush(m->w.space, m->applied_at, bytes_str(record)) || !fresh) return;
+    if (!layers_flush(m->w.space, m->applied_at, bytes_str(record)) || !fresh) return;
     m->frozen = m->applied;
     m->frozen_at = m->applied_at;
     m->has_frozen = true;
@@ -167,12 +167,12 @@ static void step_run(struct model *m)
 {
     bool full = !m->w.rocks && prng_chance(&m->r, 200000);
     if (m->w.disk) engine_mem_set_full(m->w.disk, full);
-    bool ran = m->w.pool.ran < m->w.pool.count && space_flushing(m->w.space);
+    bool ran = m->w.pool.ran < m->w.pool.count && layers_flushing(m->w.space);
     pool_run(&m->w.pool);
     if (ran && !full) m->durable = m->frozen, m->durable_at = m->frozen_at;
     if (m->w.disk) engine_mem_set_full(m->w.disk, false);
     if (prng_below(&m->r, 2)) return;
-    bool flushing = space_flushing(m->w.space);
+    bool flushing = layers_flushing(m->w.space);
     pool_finish(&m->w.pool);
     if (flushing && m->w.error == 0) {
         assert_int_equal(m->w.flushed, m->frozen_at);
@@ -183,7 +183,7 @@ static void step_run(struct model *m)
 static void kept_drop(struct model *m)
 {
     for (int i = 0; i < PINS; i++) {
-        space_pin_free(m->kept[i].pin);
+        layers_pin_free(m->kept[i].pin);
         m->kept[i].pin = NULL;
     }
 }
@@ -197,18 +197,18 @@ static void step_crash(struct model *m)
     m->applied_at = m->last = m->durable_at;
     m->changes = 0;
     m->has_frozen = false;
-    enum engine_result result = space_flushed_record(m->w.space, &record);
+    enum engine_result result = layers_flushed_record(m->w.space, &record);
     if (m->durable_at == 0)
         assert_int_equal(result, ENGINE_ABSENT);
     else {
         buf_u8(&record, 0);
         assert_int_equal(strtoull((char *)record.data, NULL, 10), m->durable_at);
     }
-    space_set_applied(m->w.space, m->durable_at);
+    layers_set_applied(m->w.space, m->durable_at);
     buf_deinit(&record);
 }
 
-static void on_fetched(void *ctx, struct space_fetch *f)
+static void on_fetched(void *ctx, struct layers_fetch *f)
 {
     (void)ctx, (void)f;
 }
@@ -217,11 +217,11 @@ static void on_fetched(void *ctx, struct space_fetch *f)
 static void model_fetch(struct model *m, struct bytes lo, struct bytes hi, bool reverse,
                         uint32_t limit)
 {
-    struct space_fetch f = {.reverse = reverse, .limit = limit, .done = on_fetched};
+    struct layers_fetch f = {.reverse = reverse, .limit = limit, .done = on_fetched};
     buf_append_bytes(&f.lo, lo);
     buf_append_bytes(&f.hi, hi);
-    bool flushing = space_flushing(m->w.space), ran = m->w.pool.ran > 0;
-    space_fetch(m->w.space, &f);
+    bool flushing = layers_flushing(m->w.space), ran = m->w.pool.ran > 0;
+    layers_fetch(m->w.space, &f);
     pool_finish(&m->w.pool);
     if (flushing) {
         if (!ran) m->durable = m->frozen, m->durable_at = m->frozen_at;
@@ -240,11 +240,11 @@ static void step_get(struct model *m)
     if (is_dead(&m->now, k)) return;
     struct bytes key = key_name(k, name), value;
     bool block = prng_chance(&m->r, 200000);
-    enum engine_result result = space_get(m->w.space, key, block, &value);
+    enum engine_result result = layers_get(m->w.space, key, block, &value);
     if (result == ENGINE_MISS) {
         assert_false(block);
         model_fetch(m, key, (struct bytes){0}, false, 1);
-        result = space_get(m->w.space, key, false, &value);
+        result = layers_get(m->w.space, key, false, &value);
     }
     assert_int_equal(result, m->now.value[k] ? ENGINE_FOUND : ENGINE_ABSENT);
     if (m->now.value[k]) assert_true(bytes_equal(value, value_bytes(m->now.value[k], room)));
@@ -291,7 +291,7 @@ static void step_range(struct model *m)
     enum engine_result result;
     for (int attempt = 0;; attempt++) {
         walk = start;
-        result = space_range(m->w.space, lo, hi, walk.reverse, attempt == 8, walk_each, &walk);
+        result = layers_range(m->w.space, lo, hi, walk.reverse, attempt == 8, walk_each, &walk);
         if (result != ENGINE_MISS) break;
         assert_true(attempt < 8);
         model_fetch(m, lo, hi, walk.reverse, start.left + 20);
@@ -309,16 +309,16 @@ static void step_kept(struct model *m)
 {
     struct kept *k = &m->kept[prng_below(&m->r, PINS)];
     if (!k->pin) {
-        *k = (struct kept){space_pin_new(m->w.space), m->applied};
+        *k = (struct kept){layers_pin_new(m->w.space), m->applied};
         return;
     }
-    if (prng_below(&m->r, 2)) (void)space_pin_settle(k->pin);
+    if (prng_below(&m->r, 2)) (void)layers_pin_detach(k->pin);
     struct walk walk = {&k->state, false, 0, KEYS, UINT32_MAX};
-    assert_int_equal(space_pin_range(k->pin, BYTES("a"), BYTES("z"), walk_each, &walk),
+    assert_int_equal(layers_pin_range(k->pin, BYTES("a"), BYTES("z"), walk_each, &walk),
                      ENGINE_ABSENT);
     while (walk.next < walk.end) assert_int_equal(k->state.value[walk.next++], 0);
     if (prng_below(&m->r, 3)) return;
-    space_pin_free(k->pin);
+    layers_pin_free(k->pin);
     k->pin = NULL;
 }
 
@@ -332,10 +332,10 @@ static void step_digest(struct model *m)
     world_init(&other, false, 0, 1);
     for (unsigned k = 0; k < KEYS; k++)
         if (m->applied.value[k])
-            space_put(other.space, 1, key_name(k, name), value_bytes(m->applied.value[k], room));
-    space_set_applied(other.space, 1);
-    assert_int_equal(space_digest(other.space, &expected, &expected_keys), ENGINE_FOUND);
-    assert_int_equal(space_digest(m->w.space, &digest, &keys), ENGINE_FOUND);
+            layers_put(other.space, 1, key_name(k, name), value_bytes(m->applied.value[k], room));
+    layers_set_applied(other.space, 1);
+    assert_int_equal(layers_digest(other.space, &expected, &expected_keys), ENGINE_FOUND);
+    assert_int_equal(layers_digest(m->w.space, &digest, &keys), ENGINE_FOUND);
     assert_int_equal(keys, expected_keys);
     assert_true(digest == expected);
     world_deinit(&other);
@@ -366,12 +366,12 @@ static void run_model(bool rocks, uint64_t seed, int steps)
         else if (dice < 980)
             step_digest(m);
         else if (dice < 990)
-            space_cache_turn(m->w.cache);
+            value_cache_end_iteration(m->w.cache);
         else if (dice < 991 && crashes)
             step_crash(m);
         else
             step_kept(m);
-        if (dice % 16 == 0) space_check(m->w.space);
+        if (dice % 16 == 0) layers_check(m->w.space);
     }
     kept_drop(m);
     world_deinit(&m->w);

@@ -139,7 +139,7 @@ TEST(garbage_that_a_snapshot_needs_is_reclaimed_only_after_its_release)
     store_init(&s);
     store_reopen(&s, 1);
     ingest(&s, 0, ROWS, 1, ROW_BYTES);
-    struct engine_snap *snapshot = engine_snap_new(s.engine);
+    struct engine_snapshot *snapshot = engine_snapshot_new(s.engine);
     ingest(&s, 0, 3 * ROWS / 4, 1, 0);
     uint64_t live = 0; /* only a survey of both batches finds a quarter of the rows */
     for (int i = 0; i < POLLS_MAX && (live < MB || live > 3 * MB); i++, usleep(10000))
@@ -148,7 +148,7 @@ TEST(garbage_that_a_snapshot_needs_is_reclaimed_only_after_its_release)
     assert_int_equal(stat_of(&s, "engine_garbage_compactions"), 0);
     assert_int_equal(s.engine->ops->get_at(s.engine, snapshot, BYTES("k0000001"), &value),
                      ENGINE_FOUND);
-    engine_snap_free(s.engine, snapshot);
+    engine_snapshot_free(s.engine, snapshot);
     await_disk_below(&s, 3 * MB);
     buf_deinit(&value);
     store_deinit(&s);
@@ -173,7 +173,7 @@ TEST(a_compaction_waits_until_the_disk_has_room_for_the_live_rows)
     rocksdb_t *db = rocksdb_open(options, s.dir, &error);
     assert_non_null(db);
     struct rocks_reclaim *r = rocks_reclaim_start(
-        &(struct rocks_reclaim_options){.db = db, .pause_ms = 1, .room = room_of, .ctx = &room});
+        &(struct rocks_reclaim_options){.db = db, .pause_ms = 1, .budget = room_of, .ctx = &room});
     for (int i = 0; i < POLLS_MAX && !rocks_reclaim_stats(r).surveys; i++) usleep(10000);
     assert_true(rocks_reclaim_stats(r).surveys > 0);
     assert_int_equal(rocks_reclaim_stats(r).compactions, 0);

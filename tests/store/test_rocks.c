@@ -330,13 +330,13 @@ TEST(a_store_gets_rid_of_a_file_that_cannot_be_read)
     assert_int_equal(scrub_all(e, &d), 1);
     EXPECT_BYTES(buf_bytes(&d.lo), "k000000");
     EXPECT_BYTES(buf_bytes(&d.hi), "k001999");
-    assert_non_null(strstr(d.what, "damaged"));
+    assert_non_null(strstr(d.description, "damaged"));
     struct rows r = {.key = {"\xff\xff"
                              "a2"},
                      .value = "new"};
     struct engine_range wipe = {BYTES("k"), BYTES("l")};
     assert_int_equal(
-        e->ops->mend(
+        e->ops->repair(
             e,
             &(struct engine_source){.next = rows_next, .ctx = &r, .wipe = &wipe, .wipe_count = 1}),
         1);
@@ -377,7 +377,7 @@ static void child_flush_forever(const char *dir)
     world_open(&w);
     struct buf record = {0};
     uint64_t n = 0;
-    if (space_flushed_record(w.space, &record) == ENGINE_FOUND) {
+    if (layers_flushed_record(w.space, &record) == ENGINE_FOUND) {
         buf_u8(&record, 0);
         n = strtoull((char *)record.data, NULL, 10);
     }
@@ -385,22 +385,22 @@ static void child_flush_forever(const char *dir)
         char key[32], value[32], text[32];
         n++;
         (void)snprintf(value, sizeof value, "%llu", (unsigned long long)n);
-        if (n % 3 == 0) space_wipe(w.space, n);
+        if (n % 3 == 0) layers_wipe(w.space, n);
         (void)snprintf(key, sizeof key, "t%llu/", (unsigned long long)n - 1);
-        if (n % 3 && n > 1) space_trash(w.space, n, bytes_str(key));
+        if (n % 3 && n > 1) layers_trash(w.space, n, bytes_str(key));
         for (unsigned k = 0; k < RANGE_KEYS; k++) {
             (void)snprintf(key, sizeof key, "m%03u", k);
             if (k % 7 == n % 7)
-                space_del(w.space, n, bytes_str(key));
+                layers_del(w.space, n, bytes_str(key));
             else
-                space_put(w.space, n, bytes_str(key), bytes_str(value));
+                layers_put(w.space, n, bytes_str(key), bytes_str(value));
         }
         for (unsigned k = 0; k < 20; k++) {
             (void)snprintf(key, sizeof key, "t%llu/%u", (unsigned long long)n, k);
-            space_put(w.space, n, bytes_str(key), bytes_str(value));
+            layers_put(w.space, n, bytes_str(key), bytes_str(value));
         }
         (void)snprintf(text, sizeof text, "%llu", (unsigned long long)n);
-        if (!space_flush(w.space, n, bytes_str(text))) _exit(3);
+        if (!layers_flush(w.space, n, bytes_str(text))) _exit(3);
         pool_finish(&w.pool);
         if (w.error) _exit(4);
     }
@@ -450,13 +450,13 @@ TEST(killed_at_any_moment_the_store_holds_one_flush_whole_with_its_wipes_trash_a
         strcpy(w.dir, dir);
         world_open(&w);
         struct buf record = {0};
-        if (space_flushed_record(w.space, &record) == ENGINE_FOUND) {
+        if (layers_flushed_record(w.space, &record) == ENGINE_FOUND) {
             buf_u8(&record, 0);
             struct expect x = {.n = strtoull((char *)record.data, NULL, 10)};
             assert_true(x.n >= before);
             before = x.n;
             assert_int_equal(
-                space_range(w.space, BYTES("a"), BYTES("z"), false, true, expect_key, &x),
+                layers_range(w.space, BYTES("a"), BYTES("z"), false, true, expect_key, &x),
                 ENGINE_ABSENT);
             unsigned deleted = 0;
             for (unsigned k = 0; k < RANGE_KEYS; k++) deleted += k % 7 == x.n % 7;

@@ -87,7 +87,7 @@ static struct engine *open_with(const char *dir, struct rocks_fs_plan *plan, uns
     char error[512] = "";
     struct engine *e = engine_rocks_open(
         &(struct engine_rocks_options){
-            .path = dir, .cache_bytes = 1u << 20, .ended = note_end, .ctx = ends, .plan = plan},
+            .path = dir, .cache_bytes = 1u << 20, .fatal = note_end, .ctx = ends, .plan = plan},
         error, sizeof error);
     if (!e && !plan) fail_msg("%s", error);
     assert_true(e || error[0]);
@@ -114,9 +114,9 @@ static unsigned live(const char *dir, struct rocks_fs_plan *plan, unsigned n, un
     struct engine *e = open_with(dir, plan, ends);
     if (!e) return n;
     for (int i = 0; i < STEPS; i++) {
-        struct engine_snap *s = engine_snap_new(e);
+        struct engine_snapshot *s = engine_snapshot_new(e);
         int error = take(e, n + 1);
-        engine_snap_free(e, s);
+        engine_snapshot_free(e, s);
         if (error) break;
         n++;
         await_merge(e);
@@ -195,7 +195,7 @@ static bool take_in_child(const char *dir, struct rocks_fs_plan *plan, unsigned 
         char text[512];
         struct engine *e = engine_rocks_open(
             &(struct engine_rocks_options){
-                .path = dir, .cache_bytes = 1u << 20, .ended = end_process, .plan = plan},
+                .path = dir, .cache_bytes = 1u << 20, .fatal = end_process, .plan = plan},
             text, sizeof text);
         _exit(e ? -take(e, n) : 99);
     }

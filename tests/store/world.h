@@ -20,8 +20,8 @@ struct world {
     char dir[64];                 /* of rocks */
     struct engine_mem_disk *disk; /* of mem */
     struct engine *engine;
-    struct space_cache *cache;
-    struct space *space;
+    struct value_cache *cache;
+    struct layers *space;
     uint32_t miss_ppm;
     uint64_t seed;
     /* the last report of a flush */
@@ -61,8 +61,8 @@ static inline void world_open(struct world *w)
         w->engine = engine_mem_open(w->disk);
         engine_mem_set_miss(w->engine, w->miss_ppm, ++w->seed);
     }
-    w->cache = space_cache_new(64u << 10);
-    struct space_options o = {.io = &w->pool.io,
+    w->cache = value_cache_new(64u << 10);
+    struct layers_options o = {.io = &w->pool.io,
                               .engine = w->engine,
                               .cache = w->cache,
                               .lo = BYTES("a"),
@@ -70,13 +70,13 @@ static inline void world_open(struct world *w)
                               .applied_key = APPLIED_KEY,
                               .flushed = world_flushed,
                               .ctx = w};
-    w->space = space_new(&o);
+    w->space = layers_new(&o);
 }
 
 static inline void world_close(struct world *w)
 {
-    space_free(w->space);
-    space_cache_free(w->cache);
+    layers_free(w->space);
+    value_cache_free(w->cache);
     engine_close(w->engine);
 }
 
@@ -109,13 +109,13 @@ static inline void world_deinit(struct world *w)
 
 static inline void world_put(struct world *w, uint64_t position, const char *key, const char *value)
 {
-    space_put(w->space, position, bytes_str(key), bytes_str(value));
+    layers_put(w->space, position, bytes_str(key), bytes_str(value));
 }
 
 static inline struct bytes world_get(struct world *w, const char *key, bool block)
 {
     struct bytes value;
-    switch (space_get(w->space, bytes_str(key), block, &value)) {
+    switch (layers_get(w->space, bytes_str(key), block, &value)) {
     case ENGINE_FOUND: return value;
     case ENGINE_ABSENT: return BYTES("(absent)");
     case ENGINE_MISS: return BYTES("(miss)");
@@ -125,7 +125,7 @@ static inline struct bytes world_get(struct world *w, const char *key, bool bloc
 
 static inline void world_flush(struct world *w, uint64_t applied, const char *record)
 {
-    assert_true(space_flush(w->space, applied, bytes_str(record)));
+    assert_true(layers_flush(w->space, applied, bytes_str(record)));
     pool_finish(&w->pool);
     assert_int_equal(w->error, 0);
     assert_int_equal(w->flushed, applied);

@@ -200,11 +200,11 @@ static void driver_load(struct driver *d, uint32_t t)
     d->machine = (struct txn){.part = d->part,
                               .count = c->parts,
                               .phase = c->phase,
-                              .answered = c->answered,
+                              .replied = c->answered,
                               .in_doubt = c->in_doubt,
                               .commits = c->commits,
-                              .anchor = c->anchor,
-                              .open = c->open};
+                              .primary = c->anchor,
+                              .outstanding = c->open};
 }
 
 static void driver_store(const struct driver *d)
@@ -213,15 +213,15 @@ static void driver_store(const struct driver *d)
     const struct txn *m = &d->machine;
     for (uint32_t i = 0; i < d->count; i++) {
         c->part[d->group[i]].writes = d->part[i].writes;
-        c->part[d->group[i]].open = d->part[i].open;
+        c->part[d->group[i]].open = d->part[i].outstanding;
         c->part[d->group[i]].prepared = d->part[i].prepared;
-        c->part[d->group[i]].lost = d->part[i].lost;
+        c->part[d->group[i]].lost = d->part[i].reply_lost;
     }
     c->phase = m->phase;
     c->parts = (uint8_t)m->count;
-    c->answered = m->answered, c->in_doubt = m->in_doubt, c->commits = m->commits;
-    c->anchor = (uint8_t)m->anchor;
-    c->open = (uint8_t)m->open;
+    c->answered = m->replied, c->in_doubt = m->in_doubt, c->commits = m->commits;
+    c->anchor = (uint8_t)m->primary;
+    c->open = (uint8_t)m->outstanding;
 }
 
 static void on_effect(void *ctx, const struct txn_effect *fx);
@@ -259,7 +259,7 @@ static uint16_t record_of(const struct driver *d, uint32_t g)
 {
     struct buf groups = {0}, items = {0}, effects = {0}, record = {0};
     struct txn_record r = {
-        .state = TXN_PREPARED, .start = start_of_txn(d->t), .anchor = d->group[d->machine.anchor]};
+        .state = TXN_PREPARED, .start = start_of_txn(d->t), .primary = d->group[d->machine.primary]};
     for (uint32_t i = 0; i < d->count; i++)
         if (d->part[i].writes) buf_u32(&groups, d->group[i]), r.count++;
     group_items(g, true, &items);
@@ -286,9 +286,9 @@ bool exclusive(uint32_t t, uint32_t g)
 }
 
 static const uint8_t kind_of[] = {
-    [TXN_FX_LOCK] = LOCK,         [TXN_FX_HOLDS] = HOLDS,     [TXN_FX_PREPARE] = PREPARE,
+    [TXN_FX_LOCK] = LOCK,         [TXN_FX_VALIDATE] = HOLDS,     [TXN_FX_PREPARE] = PREPARE,
     [TXN_FX_APPLY] = APPLY,       [TXN_FX_DECIDE] = DECIDE,   [TXN_FX_FINISH] = FINISH,
-    [TXN_FX_PREPARED] = PREPARED, [TXN_FX_RESOLVE] = RESOLVE,
+    [TXN_FX_QUERY_PREPARED] = PREPARED, [TXN_FX_RESOLVE] = RESOLVE,
 };
 
 static void send_part(const struct driver *d, uint32_t g)
@@ -318,14 +318,14 @@ static void evaluate(struct driver *d)
     uint32_t has = d->machine.count;
     if (has < d->count) {
         txn_grow(&d->machine, d->part, has + 1);
-        step(d, TXN_EV_MORE, has);
+        step(d, TXN_EV_LOCK_MORE, has);
         return;
     }
     for (uint32_t i = 0; i < d->count; i++) {
         uint32_t g = d->group[i];
         if (access_of(d->t, g) == 'u' && !exclusive(d->t, g)) {
             c->upgraded |= (uint8_t)(1 << g);
-            step(d, TXN_EV_MORE, i);
+            step(d, TXN_EV_LOCK_MORE, i);
             return;
         }
     }
@@ -340,8 +340,8 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
     uint32_t g = d->group[fx->part];
     switch (fx->type) {
     case TXN_FX_EVALUATE: evaluate(d); break;
-    case TXN_FX_ANSWER: tell(d->t, fx->outcome); break;
-    case TXN_FX_OVER: break;
+    case TXN_FX_REPLY: tell(d->t, fx->outcome); break;
+    case TXN_FX_DONE: break;
     case TXN_FX_FORGET:
         ask_add((struct xask){.stage = SENT,
                               .kind = FORGET,
@@ -349,7 +349,7 @@ static void on_effect(void *ctx, const struct txn_effect *fx)
                               .group = (uint8_t)g,
                               .heard = BY_NOBODY});
         break;
-    case TXN_FX_AGAIN: c->part[g].again = true; break;
+    case TXN_FX_RETRY: c->part[g].again = true; break;
     default:
         c->part[g].asked = fx->type;
         c->part[g].again = false;
@@ -399,7 +399,7 @@ static void plain_hears(const struct xask *a)
     struct xcoordinator *c = &w->txn[a->txn];
     if (a->heard != BY_ASKER) return;
     c->part[a->group].read = a->data;
-    c->phase = TXN_OVER;
+    c->phase = TXN_DONE;
     tell(a->txn, a->reply == R_OK        ? TXN_COMMITTED
                  : a->reply == R_UNKNOWN ? TXN_UNKNOWN
                                          : TXN_ABORTED);
@@ -418,7 +418,7 @@ static void do_begin(uint32_t t)
     }
     driver_load(&d, t);
     if (bound.open) {
-        txn_init_open(&d.machine);
+        txn_init_interactive(&d.machine);
         evaluate(&d);
     } else {
         txn_init(&d.machine, d.part, d.count);
@@ -448,7 +448,7 @@ static void coordinator_hears(const struct xask *a)
 {
     struct xcoordinator *c = &w->txn[a->txn];
     uint8_t event = TXN_EV_YES;
-    if (a->heard != BY_ASKER || c->phase == TXN_OVER) {
+    if (a->heard != BY_ASKER || c->phase == TXN_DONE) {
         if (a->kind == LOCK && a->reply == R_OK) finish_late(a->txn, a->group);
         return;
     }
@@ -456,7 +456,7 @@ static void coordinator_hears(const struct xask *a)
     if (a->reply == R_UNKNOWN) event = TXN_EV_LOST;
     if (a->reply == R_FAILED) event = TXN_EV_FAILED;
     if (a->reply == R_TXNLOST || a->reply == R_ERROR || a->reply == R_FALSE) event = TXN_EV_NO;
-    if (a->reply == R_NONE_KNOWN) event = TXN_EV_NONE;
+    if (a->reply == R_NONE_KNOWN) event = TXN_EV_NO_RECORD;
     if (a->kind == LOCK && a->reply == R_OK) {
         c->part[a->group].session = a->got;
         c->part[a->group].read = a->data;
@@ -521,13 +521,13 @@ static void was_refused(uint32_t g, uint32_t t, uint32_t anchor)
 static void gather(uint32_t g, uint32_t t, const struct txn_record *r)
 {
     struct reader groups = reader_of(r->groups);
-    if (MUTANT(MUTANT_TXN_ALONE)) {
-        was_refused(g, t, r->anchor);
-    } else if (MUTANT(MUTANT_TXN_UNASKED)) {
+    if (MUTANT(MUTANT_TXN_UNILATERAL_ABORT)) {
+        was_refused(g, t, r->primary);
+    } else if (MUTANT(MUTANT_TXN_COMMIT_WITHOUT_PRIMARY)) {
         was_decided(g, t);
     } else {
         w->errand[g][t] = (struct xerrand){
-            .phase = ERRAND_GATHER, .open = (uint8_t)r->count, .anchor = (uint8_t)r->anchor};
+            .phase = ERRAND_GATHER, .open = (uint8_t)r->count, .anchor = (uint8_t)r->primary};
         for (uint32_t i = 0; i < r->count; i++)
             errand_ask(g, t, reader_u32(&groups), PREPARED, false);
     }
@@ -558,7 +558,7 @@ static void gather_hears(uint32_t g, uint32_t t, uint8_t reply)
 
 static bool is_left(uint32_t t)
 {
-    return w->txn[t].dead || w->txn[t].phase == TXN_OVER;
+    return w->txn[t].dead || w->txn[t].phase == TXN_DONE;
 }
 
 static void do_recover(uint32_t g, uint32_t t)
@@ -568,7 +568,7 @@ static void do_recover(uint32_t g, uint32_t t)
     struct txn_record r;
     bool sound = txn_record_get(pool_bytes(o->record), &r);
     ASSERT(sound);
-    if (o->state == LOCK_DECIDED + 1 && MUTANT(MUTANT_TXN_UNSEEN)) {
+    if (o->state == LOCK_DECIDED + 1 && MUTANT(MUTANT_TXN_DECISION_BEFORE_CHOSEN)) {
         tell_all(g, t);
     } else if (o->state == LOCK_DECIDED + 1) {
         e->phase = ERRAND_SWEEP;
@@ -678,12 +678,12 @@ static void settle_asks(void)
 static void settle_coordinator(uint32_t t)
 {
     struct xcoordinator *c = &w->txn[t];
-    bool ended = c->dead || c->phase == TXN_OVER;
+    bool ended = c->dead || c->phase == TXN_DONE;
     bool lost = groups_with(t, FATE_LET_GO) || c->told == TXN_ABORTED + 1;
     if (!ended) return;
     struct xcoordinator kept = {.begun = true,
                                 .dead = c->dead,
-                                .phase = TXN_OVER,
+                                .phase = TXN_DONE,
                                 .told = c->told,
                                 .before = lost ? 0 : c->before,
                                 .upgraded = c->upgraded};
@@ -747,7 +747,7 @@ void act(struct action x)
         do_recover(x.a, x.b);
         break;
     case A_SLOW:
-        if (w->txn[x.b].phase != TXN_OVER) w->impatience += 1;
+        if (w->txn[x.b].phase != TXN_DONE) w->impatience += 1;
         group_drop_open(x.a, x.b);
         break;
     default: abort();
@@ -775,7 +775,7 @@ static uint32_t actions_of_txn(uint8_t t, struct action *out)
     uint32_t n = 0;
     bool first = original(t) == t || w->txn[0].told == TXN_ABORTED + 1;
     if (!c->begun && first) out[n++] = (struct action){A_BEGIN, t, 0};
-    if (!c->begun || c->phase == TXN_OVER) return n;
+    if (!c->begun || c->phase == TXN_DONE) return n;
     if (w->crashes < bound.crashes) out[n++] = (struct action){A_CRASH, t, 0};
     bool again = any_again(t);
     if (plain(t) < GROUPS) return n;
@@ -794,7 +794,7 @@ static uint32_t actions_of_group(uint8_t g, struct action *out)
         out[n++] = (struct action){A_CHANGE, g, keep};
     for (uint8_t t = 0; t < bound.txns; t++) {
         uint8_t state = x->owner[t].state;
-        bool over = w->txn[t].phase == TXN_OVER || w->impatience < bound.impatience;
+        bool over = w->txn[t].phase == TXN_DONE || w->impatience < bound.impatience;
         if (state == LOCK_OPEN + 1 && over) out[n++] = (struct action){A_SLOW, g, t};
         bool may = is_left(t) || w->recoveries < bound.recoveries;
         if (state > LOCK_OPEN + 1 && may && !w->errand[g][t].phase)

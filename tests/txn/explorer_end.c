@@ -80,7 +80,7 @@ bool is_clean(void)
             clean &= !w->group[g].owner[t].state && !w->group[g].cell[1 + t];
     }
     for (uint32_t t = 0; t < bound.txns; t++)
-        clean &= !w->txn[t].begun || w->txn[t].phase == TXN_OVER;
+        clean &= !w->txn[t].begun || w->txn[t].phase == TXN_DONE;
     return clean;
 }
 
@@ -89,7 +89,7 @@ static bool is_quiet(void)
     bool quiet = !w->asks;
     for (uint32_t g = 0; g < bound.groups; g++) quiet &= !w->group[g].pending;
     for (uint32_t t = 0; t < bound.txns; t++)
-        quiet &= !w->txn[t].begun || w->txn[t].phase == TXN_OVER;
+        quiet &= !w->txn[t].begun || w->txn[t].phase == TXN_DONE;
     return quiet;
 }
 

@@ -24,7 +24,7 @@ static const char *const command_text[ASK_KINDS] = {"lock",    "holds",  "apply"
                                                     "resolve", "append", "get"};
 
 static struct view view;
-static struct locks table; /* of the group at work */
+static struct lock_table table; /* of the group at work */
 static struct buf reply_text;
 
 /* ---- names ---- */
@@ -75,7 +75,7 @@ void groups_init(void)
     for (uint32_t g = 0; g < bound.groups; g++) {
         name_key(g);
         for (uint32_t t = 0; t < TXNS; t++) {
-            keys_txn(&row, slot_lo(g), id_of_txn(t).who, id_of_txn(t).seq);
+            keys_txn(&row, slot_lo(g), id_of_txn(t).coordinator, id_of_txn(t).seq);
             name_set(&cell_name[g][1 + t], buf_bytes(&row));
         }
     }
@@ -153,8 +153,8 @@ static void table_load_owner(uint32_t g, uint32_t t)
         bool taken =
             locks_take(&table, id_of_txn(t), start_of_txn(t), buf_bytes(&items), 0) == LOCKS_TAKEN;
         ASSERT(taken);
-        locks_find(&table, id_of_txn(t))->sees = o->sees;
-        locks_find(&table, id_of_txn(t))->firm = o->firm;
+        locks_find(&table, id_of_txn(t))->read_position = o->sees;
+        locks_find(&table, id_of_txn(t))->committing = o->firm;
         buf_deinit(&items);
     } else {
         bool sound = txn_record_get(record, &r);
@@ -181,7 +181,7 @@ static void check_rows(uint32_t g, uint32_t t)
     const struct xowner *o = &w->group[g].owner[t];
     uint16_t row = cell_now(&w->group[g], 1 + t, &saw);
     struct bytes record = pool_bytes(row);
-    if (MUTANT(MUTANT_TXN_UNLOCKED)) return; /* that it leads to harm is to be shown */
+    if (MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED)) return; /* that it leads to harm is to be shown */
     if (row != o->record) violate("the lock table does not say what the rows say");
     if (row && o->state != (record.data[0] == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED) + 1)
         violate("an owner's state is not what its row says");
@@ -211,8 +211,8 @@ static void table_store(uint32_t g)
         if (!o) continue;
         x->state = (uint8_t)(o->state + 1);
         x->record = pool_id(o->record);
-        x->firm = o->firm && o->state == LOCK_OPEN;
-        x->sees = o->state == LOCK_OPEN ? (uint8_t)o->sees : 0;
+        x->firm = o->committing && o->state == LOCK_OPEN;
+        x->sees = o->state == LOCK_OPEN ? (uint8_t)o->read_position : 0;
         if (o->state == LOCK_OPEN) /* who has the key to itself */
             x->exclusive = taken(g);
     }
@@ -232,7 +232,7 @@ struct call {
 static uint64_t token_of(const struct xask *a)
 {
     /* With the bug, each leadership gives 1, 2 and so on: an owner's token is that of the last. */
-    if (a->session == SESSION_STALE && !MUTANT(MUTANT_TXN_TOKEN)) return 1000;
+    if (a->session == SESSION_STALE && !MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) return 1000;
     return a->session == SESSION_NONE ? 0 : a->txn + 1u;
 }
 
@@ -282,7 +282,7 @@ static void call_free(struct call *c)
 static void take_locked(struct xask *a, struct bytes reply)
 {
     struct reader r = reader_of(reply);
-    while (reader_left(&r) && reader_u8(&r) != '\n') {
+    while (reader_remaining(&r) && reader_u8(&r) != '\n') {
     }
     uint64_t token = reader_u64(&r);
     (void)reader_u64(&r), (void)reader_u64(&r);
@@ -304,9 +304,9 @@ static void take_value(struct xask *a, struct bytes reply)
     struct reader r = reader_of(reply);
     while (reader_u8(&r) != '\n') {
     }
-    if (reader_left(&r) > 2) {
+    if (reader_remaining(&r) > 2) {
         buf_append(&row, "\1\0", 2);
-        buf_append_bytes(&row, reader_take(&r, reader_left(&r) - 2));
+        buf_append_bytes(&row, reader_take(&r, reader_remaining(&r) - 2));
     }
     a->data = pool_id(buf_bytes(&row));
     buf_deinit(&row);
@@ -390,7 +390,7 @@ static void evaluate(struct xask *a, const struct cmd_args *args)
         from.saw = w->group[a->group].pending;
     }
     if (a->kind != LOCK && a->kind < APPEND) txn_evaluated(&table, command[a->kind], args, 0);
-    if (a->kind < APPEND) from.saw = (uint32_t)txn_saw(&table, command[a->kind], args, from.saw);
+    if (a->kind < APPEND) from.saw = (uint32_t)txn_reply_position(&table, command[a->kind], args, from.saw);
     a->place = (uint8_t)from.saw;
     a->stage = from.saw && !MUTANT(MUTANT_REPLY_BEFORE_CHOSEN) ? HELD : ANSWERED;
 }
@@ -402,7 +402,7 @@ void group_deliver(struct xask *a)
     table_load(group);
     call_make(&c, a);
     if (kind >= APPEND) call_make_plain(&c, a);
-    bool barless = kind != LOCK && MUTANT(MUTANT_TXN_BARLESS);
+    bool barless = kind != LOCK && MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS);
     if (barless || txn_admits(&table, command[kind], &c.args, 0)) {
         evaluate(a, &c.args);
         if (narrate)
@@ -476,7 +476,7 @@ void group_change(uint32_t g, uint32_t keep)
     memset(x->owner, 0, sizeof x->owner);
     locks_clear(&table);
     table.tokens = TXNS;
-    for (uint32_t t = 0; t < bound.txns && !MUTANT(MUTANT_TXN_UNLOCKED); t++) restore(g, t);
+    for (uint32_t t = 0; t < bound.txns && !MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED); t++) restore(g, t);
     table_store(g);
 }
 

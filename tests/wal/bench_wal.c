@@ -29,7 +29,7 @@ static _Noreturn void on_fatal(void *ctx, const char *why)
     abort();
 }
 
-static void ignore(void *ctx, const struct log_record *r)
+static void ignore(void *ctx, const struct wal_record *r)
 {
     (void)ctx;
     (void)r;
@@ -38,53 +38,53 @@ static void ignore(void *ctx, const struct log_record *r)
 static void measure(uint32_t size, uint32_t batch)
 {
     struct fake_io f;
-    struct log *l;
+    struct wal *l;
     char error[512];
     uint64_t synced = 0, position = 0;
     uint8_t *value = mem_zalloc(size);
     fake_init(&f, 1);
-    struct log_options options = {.segment_bytes = 64u << 20,
+    struct wal_options options = {.segment_bytes = 64u << 20,
                                   .quota_bytes = 1u << 30,
                                   .spare_segments = 1,
                                   .synced = on_synced,
                                   .fatal = on_fatal,
                                   .ctx = &synced};
-    if (log_open(&f.io, &options, ignore, NULL, &l, error, sizeof error)) abort();
+    if (wal_open(&f.io, &options, ignore, NULL, &l, error, sizeof error)) abort();
     f.discard_writes = true;
 
     uint64_t records = size > 1000 ? RECORDS / 10 : RECORDS, start = cpu_ns();
     for (uint64_t i = 0; i < records; i++) {
         uint32_t group = (uint32_t)(i % GROUPS);
         if (group == 0) position++;
-        struct log_record r = {.type = LOG_ENTRY,
+        struct wal_record r = {.type = WAL_ENTRY,
                                .group = group,
                                .replica = 1,
                                .chosen = position - 1,
                                .entry = {.position = position,
                                          .ballot = 1 << 16 | 1,
-                                         .born = 1 << 16 | 1,
+                                         .origin = 1 << 16 | 1,
                                          .base = {position - 1, 1 << 16 | 1},
                                          .hash = i,
                                          .size = size,
                                          .kind = PAXOS_DATA},
                                .value = bytes_of(value, size)};
-        log_append(l, &r);
+        wal_append(l, &r);
         if (i % batch == batch - 1) {
-            log_turn(l);
+            wal_end_iteration(l);
             fake_run(&f, UINT32_MAX, false);
         }
         if (i % 65536 == 65535)
-            for (uint32_t g = 0; g < GROUPS; g++) log_set_floor(l, g, position);
+            for (uint32_t g = 0; g < GROUPS; g++) wal_set_floor(l, g, position);
     }
     uint64_t took = cpu_ns() - start;
     printf("%5u bytes, %4u a write: %6.1f ns a record\n", size, batch,
            (double)took / (double)records);
-    log_abandon(l);
+    wal_abandon(l);
     fake_deinit(&f);
     mem_free(value);
 }
 
-static void count(void *ctx, const struct log_record *r)
+static void count(void *ctx, const struct wal_record *r)
 {
     (void)r;
     ++*(uint64_t *)ctx;
@@ -94,40 +94,40 @@ static void count(void *ctx, const struct log_record *r)
 static void measure_replay(uint32_t size)
 {
     struct fake_io f;
-    struct log *l;
+    struct wal *l;
     char error[512];
     uint64_t synced = 0, replayed = 0, records = 200000000 / (size + 60);
     uint8_t *value = mem_zalloc(size);
     fake_init(&f, 1);
-    struct log_options options = {.segment_bytes = 64u << 20,
+    struct wal_options options = {.segment_bytes = 64u << 20,
                                   .quota_bytes = 1u << 30,
                                   .spare_segments = 1,
                                   .synced = on_synced,
                                   .fatal = on_fatal,
                                   .ctx = &synced};
-    if (log_open(&f.io, &options, ignore, NULL, &l, error, sizeof error)) abort();
+    if (wal_open(&f.io, &options, ignore, NULL, &l, error, sizeof error)) abort();
     for (uint64_t i = 1; i <= records; i++) {
-        struct log_record r = {
-            .type = LOG_ENTRY,
+        struct wal_record r = {
+            .type = WAL_ENTRY,
             .group = i % GROUPS,
             .replica = 1,
             .entry = {.position = i / GROUPS + 1, .ballot = 1, .size = size, .kind = PAXOS_DATA},
             .value = bytes_of(value, size)};
-        log_append(l, &r);
+        wal_append(l, &r);
         if (i % 50) continue;
-        log_turn(l);
+        wal_end_iteration(l);
         fake_run(&f, UINT32_MAX, false);
     }
-    log_turn(l);
+    wal_end_iteration(l);
     fake_run(&f, UINT32_MAX, false);
-    log_abandon(l);
+    wal_abandon(l);
     fake_crash(&f, 0);
     uint64_t start = cpu_ns();
-    if (log_open(&f.io, &options, count, &replayed, &l, error, sizeof error)) abort();
+    if (wal_open(&f.io, &options, count, &replayed, &l, error, sizeof error)) abort();
     uint64_t took = cpu_ns() - start;
     printf("%5u bytes: %llu records replayed in %.0f ms, %.0f ns a record\n", size,
            (unsigned long long)replayed, (double)took / 1e6, (double)took / (double)replayed);
-    log_abandon(l);
+    wal_abandon(l);
     fake_deinit(&f);
     mem_free(value);
 }

@@ -190,12 +190,12 @@ static const struct io_ops fake_ops = {
     .file_size = fake_size,
     .file_write = fake_write,
     .file_read = fake_read,
-    .file_read_now = fake_read_now,
-    .file_write_now = fake_write_now,
+    .file_read_blocking = fake_read_now,
+    .file_write_blocking = fake_write_now,
     .file_rename = fake_rename,
     .file_remove = fake_remove,
     .file_list = fake_list,
-    .room = fake_room,
+    .disk_free_bytes = fake_room,
     .work = fake_work,
 };
 

@@ -14,100 +14,100 @@
 struct row {
     const char *what;
     const char *disk;
-    enum log_open_result result;
+    enum wal_open_result result;
     uint64_t last; /* lsn of the last record replayed */
     int print;     /* what log_print returns */
 };
 
 static const struct row rows[] = {
-    {"a new log", "H1:1", LOG_OPENED, 0, 0},
-    {"a new log and its spare", "H1:1 Z2", LOG_OPENED, 0, 0},
-    {"one block", "H1:1 B1@1:1+10<0", LOG_OPENED, 10, 0},
-    {"blocks in a row", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15", LOG_OPENED, 16, 0},
-    {"two segments", "H1:1 B1@1:1+10<0 H2:11<10 B2@1:11+5<10", LOG_OPENED, 15, 0},
+    {"a new log", "H1:1", WAL_OPENED, 0, 0},
+    {"a new log and its spare", "H1:1 Z2", WAL_OPENED, 0, 0},
+    {"one block", "H1:1 B1@1:1+10<0", WAL_OPENED, 10, 0},
+    {"blocks in a row", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15", WAL_OPENED, 16, 0},
+    {"two segments", "H1:1 B1@1:1+10<0 H2:11<10 B2@1:11+5<10", WAL_OPENED, 15, 0},
 
-    {"the last block is torn", "H1:1 B1@1:1+10<0 B1@2:11+5<10x", LOG_OPENED, 10, 1},
-    {"the only block is torn", "H1:1 B1@1:1+10<0x", LOG_OPENED, 0, 1},
-    {"two in flight, only the second landed", "H1:1 B1@1:1+10<0 B1@3:21+5<10", LOG_OPENED, 10, 1},
-    {"two in flight, the first is torn", "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<10", LOG_OPENED,
+    {"the last block is torn", "H1:1 B1@1:1+10<0 B1@2:11+5<10x", WAL_OPENED, 10, 1},
+    {"the only block is torn", "H1:1 B1@1:1+10<0x", WAL_OPENED, 0, 1},
+    {"two in flight, only the second landed", "H1:1 B1@1:1+10<0 B1@3:21+5<10", WAL_OPENED, 10, 1},
+    {"two in flight, the first is torn", "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<10", WAL_OPENED,
      10, 1},
-    {"two in flight from the start, the first is torn", "H1:1 B1@1:1+10<0x B1@2:11+5<0", LOG_OPENED,
+    {"two in flight from the start, the first is torn", "H1:1 B1@1:1+10<0x B1@2:11+5<0", WAL_OPENED,
      0, 1},
 
     {"a damaged block that the next proves", "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<20",
-     LOG_E_CORRUPT, 0, 2},
-    {"a lost block that the next proves", "H1:1 B1@1:1+10<0 B1@3:21+5<20", LOG_E_CORRUPT, 0, 2},
+     WAL_E_CORRUPT, 0, 2},
+    {"a lost block that the next proves", "H1:1 B1@1:1+10<0 B1@3:21+5<20", WAL_E_CORRUPT, 0, 2},
     {"a damaged block of which the first records are proven",
-     "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<11", LOG_E_CORRUPT, 0, 2},
+     "H1:1 B1@1:1+10<0 B1@2:11+10<10x B1@3:21+5<11", WAL_E_CORRUPT, 0, 2},
     {"a damaged block that only the one after next proves",
-     "H1:1 B1@1:1+10<0x B1@2:11+10<0 B1@3:21+5<10", LOG_E_CORRUPT, 0, 2},
+     "H1:1 B1@1:1+10<0x B1@2:11+10<0 B1@3:21+5<10", WAL_E_CORRUPT, 0, 2},
     {"a damaged block and a torn one, then proof",
-     "H1:1 B1@1:1+10<0 B1@2:11+1<10x B1@3:12+1<10x B1@4:13+1<11", LOG_E_CORRUPT, 0, 2},
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10x B1@3:12+1<10x B1@4:13+1<11", WAL_E_CORRUPT, 0, 2},
     {"a damaged last block that the idle beat proves",
-     "H1:1 B1@1:1+10<0 B1@2:11+5<10x B1@3:16+1<15", LOG_E_CORRUPT, 0, 2},
-    {"a damaged idle beat", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15x", LOG_OPENED, 15, 1},
+     "H1:1 B1@1:1+10<0 B1@2:11+5<10x B1@3:16+1<15", WAL_E_CORRUPT, 0, 2},
+    {"a damaged idle beat", "H1:1 B1@1:1+10<0 B1@2:11+5<10 B1@3:16+1<15x", WAL_OPENED, 15, 1},
     {"a proven block that was written to another place",
-     "H1:1 B1@1:1+10<0 B1@2:11+10<10m5 B1@3:21+5<20", LOG_E_CORRUPT, 0, 2},
+     "H1:1 B1@1:1+10<0 B1@2:11+10<10m5 B1@3:21+5<20", WAL_E_CORRUPT, 0, 2},
 
     {"the next segment's first write landed without its header", "H1:1 B1@1:1+10<0 Z2 B2@1:11+5<10",
-     LOG_OPENED, 10, 1},
-    {"the next segment's header is torn", "H1:1 B1@1:1+10<0 H2:11<10x B2@1:11+5<10", LOG_OPENED, 10,
+     WAL_OPENED, 10, 1},
+    {"the next segment's header is torn", "H1:1 B1@1:1+10<0 H2:11<10x B2@1:11+5<10", WAL_OPENED, 10,
      1},
-    {"the next segment's header landed alone", "H1:1 B1@1:1+10<0 H2:11<10", LOG_OPENED, 10, 1},
+    {"the next segment's header landed alone", "H1:1 B1@1:1+10<0 H2:11<10", WAL_OPENED, 10, 1},
     {"the next segment's first write is lost, its second landed",
-     "H1:1 B1@1:1+10<0 Z2 B2@2:16+5<10", LOG_OPENED, 10, 1},
+     "H1:1 B1@1:1+10<0 Z2 B2@2:16+5<10", WAL_OPENED, 10, 1},
     {"the next segment's header is damaged, which its second block proves",
-     "H1:1 B1@1:1+10<0 H2:11<10x B2@1:11+5<10 B2@2:16+1<15", LOG_E_CORRUPT, 0, 2},
+     "H1:1 B1@1:1+10<0 H2:11<10x B2@1:11+5<10 B2@2:16+1<15", WAL_E_CORRUPT, 0, 2},
     {"a segment's last block is damaged, which the next header proves",
-     "H1:1 B1@1:1+10<0 B1@2:11+1<10x H2:12<11", LOG_E_CORRUPT, 0, 2},
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10x H2:12<11", WAL_E_CORRUPT, 0, 2},
     {"a segment's last block is torn, the next segment's write landed",
-     "H1:1 B1@1:1+10<0 B1@2:11+1<10x H2:12<10 B2@1:12+1<10", LOG_OPENED, 10, 1},
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10x H2:12<10 B2@1:12+1<10", WAL_OPENED, 10, 1},
 
-    {"a segment is missing", "H1:1 B1@1:1+10<0 H3:21<20 B3@1:21+1<20", LOG_E_CORRUPT, 0, 2},
+    {"a segment is missing", "H1:1 B1@1:1+10<0 H3:21<20 B3@1:21+1<20", WAL_E_CORRUPT, 0, 2},
     {"a segment never landed, the one after it did", "H1:1 B1@1:1+10<0 H3:21<10 B3@1:21+1<10",
-     LOG_OPENED, 10, 1},
-    {"the oldest segment is missing", "H2:11<10 B2@1:11+1<10", LOG_E_CORRUPT, 0, 2},
-    {"segments before the oldest are missing", "H3:21<20o3 B3@1:21+1<20o3", LOG_OPENED, 21, 0},
+     WAL_OPENED, 10, 1},
+    {"the oldest segment is missing", "H2:11<10 B2@1:11+1<10", WAL_E_CORRUPT, 0, 2},
+    {"segments before the oldest are missing", "H3:21<20o3 B3@1:21+1<20o3", WAL_OPENED, 21, 0},
     {"a segment before the oldest is damaged", "H1:1x B1@1:1+10<0x H2:11<10o2 B2@1:11+1<10o2",
-     LOG_OPENED, 11, 0},
+     WAL_OPENED, 11, 0},
     {"only a block of the newest segment says which is the oldest",
-     "H1:1x H2:11<10 B2@1:11+1<10 B2@2:12+1<11o2", LOG_OPENED, 12, 0},
+     "H1:1x H2:11<10 B2@1:11+1<10 B2@2:12+1<11o2", WAL_OPENED, 12, 0},
     {"the oldest segment was being overwritten, header torn",
-     "H1q3:12x B1@1:1+10<0 H2:11<10 B2@1:11+1<10o2", LOG_OPENED, 11, 0},
+     "H1q3:12x B1@1:1+10<0 H2:11<10 B2@1:11+1<10o2", WAL_OPENED, 11, 0},
     {"the oldest segment was overwritten",
-     "H1q3:12<11o2 B1q3@1:12+3<11o2 B1@2:5+5<4 H2:11<10 B2@1:11+1<10o2", LOG_OPENED, 14, 0},
+     "H1q3:12<11o2 B1q3@1:12+3<11o2 B1@2:5+5<4 H2:11<10 B2@1:11+1<10o2", WAL_OPENED, 14, 0},
 
     {"blocks of the file's earlier life", "H2:11<10o2 B2@1:11+1<10o2 B2q1@2:5+1<4 B2q1@3:6+1<5",
-     LOG_OPENED, 11, 0},
+     WAL_OPENED, 11, 0},
     {"what an earlier opening cut off comes to lie behind the tail",
-     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 B1@3:12+1<10", LOG_OPENED, 11, 0},
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 B1@3:12+1<10", WAL_OPENED, 11, 0},
     {"what was cut off claims more than the tail", "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 B1@3:21+1<20",
-     LOG_OPENED, 11, 0},
+     WAL_OPENED, 11, 0},
     {"a cut segment's header, after the log went on in the one before",
-     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 H2:12<10 B2@1:12+1<10", LOG_OPENED, 11, 0},
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2 H2:12<10 B2@1:12+1<10", WAL_OPENED, 11, 0},
     {"two files claim a sequence: one was cut off",
-     "H1:1 B1@1:1+10<0e1 H2:11<10 B2@1:11+1<10 H3q2:11<10e2 B3q2@1:11+4<10e2", LOG_OPENED, 14, 0},
+     "H1:1 B1@1:1+10<0e1 H2:11<10 B2@1:11+1<10 H3q2:11<10e2 B3q2@1:11+4<10e2", WAL_OPENED, 14, 0},
     {"the first block of an opening is damaged, the next proves it",
-     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2x B1@3:12+1<11e2", LOG_E_CORRUPT, 0, 2},
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2x B1@3:12+1<11e2", WAL_E_CORRUPT, 0, 2},
     {"the first block of an opening is torn, the next landed",
-     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2x B1@3:12+1<10e2", LOG_OPENED, 10, 1},
+     "H1:1 B1@1:1+10<0 B1@2:11+1<10e2x B1@3:12+1<10e2", WAL_OPENED, 10, 1},
     {"damage before an opening, proven by it", "H1:1 B1@1:1+10<0 B1@2:11+5<10x B1@3:16+1<15e2",
-     LOG_E_CORRUPT, 0, 2},
+     WAL_E_CORRUPT, 0, 2},
 
-    {"a block of another segment in the right place", "H1:1 B1@1:1+10<0 B1q2@2:11+1<10", LOG_OPENED,
+    {"a block of another segment in the right place", "H1:1 B1@1:1+10<0 B1q2@2:11+1<10", WAL_OPENED,
      10, 1},
     {"a segment's header and first block are not of one write",
-     "H1:1 B1@1:1+10<0 H2:11<10 B2@1:11+1<10e2", LOG_OPENED, 10, 1},
+     "H1:1 B1@1:1+10<0 H2:11<10 B2@1:11+1<10e2", WAL_OPENED, 10, 1},
     {"a cut segment's header would continue a later opening",
-     "H1:1 B1@1:1+10<0e2 H2:11<10 B2@1:11+1<10", LOG_OPENED, 10, 0},
+     "H1:1 B1@1:1+10<0e2 H2:11<10 B2@1:11+1<10", WAL_OPENED, 10, 0},
 
-    {"a notice ends a segment", "H1:1 B1@1:1+10<0 B1@2:11+0<10 H2:11<10 B2@1:11+1<10", LOG_OPENED,
+    {"a notice ends a segment", "H1:1 B1@1:1+10<0 B1@2:11+0<10 H2:11<10 B2@1:11+1<10", WAL_OPENED,
      11, 0},
     {"a damaged notice harms nobody", "H1:1 B1@1:1+10<0 B1@2:11+0<10x H2:11<10 B2@1:11+1<10",
-     LOG_OPENED, 11, 0},
+     WAL_OPENED, 11, 0},
 
-    {"the only header is damaged", "H1:1x B1@1:1+10<0", LOG_E_CORRUPT, 0, 2},
-    {"zeros alone are no log", "Z1", LOG_E_FORMAT, 0, 2},
+    {"the only header is damaged", "H1:1x B1@1:1+10<0", WAL_E_CORRUPT, 0, 2},
+    {"zeros alone are no log", "Z1", WAL_E_FORMAT, 0, 2},
 };
 
 enum { PAGES = 8, LOG_ID = 0x1234567 };
@@ -120,16 +120,16 @@ static uint64_t number(const char **p)
     return v;
 }
 
-static void put_block(struct record_block *h, uint8_t *page)
+static void put_block(struct wal_block_header *h, uint8_t *page)
 {
     uint8_t *at = page + sizeof *h;
     for (uint32_t i = 0; i < h->count; i++) {
         uint32_t check;
-        struct log_record r = {.type = LOG_CHOSEN, .group = 1, .replica = 1, .chosen = h->lsn + i};
-        at += record_put(&r, LOG_ID, at, &check);
+        struct wal_record r = {.type = WAL_CHOSEN, .group = 1, .replica = 1, .chosen = h->lsn + i};
+        at += wal_record_encode(&r, LOG_ID, at, &check);
     }
     h->payload = (uint32_t)(at - page - (long)sizeof *h);
-    record_block_put(h, page);
+    wal_block_encode(h, page);
 }
 
 /* One word of the language above. */
@@ -137,8 +137,8 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
 {
     bool block = *p == 'B', zeros = *p == 'Z', flip = false;
     uint64_t file = number(&p), page = 0;
-    struct record_block h = {.log_id = LOG_ID, .sequence = file, .epoch = 1, .oldest = 1};
-    h.place = UINT32_MAX;
+    struct wal_block_header h = {.wal_id = LOG_ID, .sequence = file, .epoch = 1, .oldest = 1};
+    h.page_index = UINT32_MAX;
     while (p < end) {
         switch (*p) {
         case 'q': h.sequence = number(&p); break;
@@ -148,7 +148,7 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
         case '<': h.synced = number(&p); break;
         case 'e': h.epoch = number(&p); break;
         case 'o': h.oldest = number(&p); break;
-        case 'm': h.place = (uint32_t)number(&p); break;
+        case 'm': h.page_index = (uint32_t)number(&p); break;
         case 'x': flip = true, p++; break;
         default: fail_msg("bad word at '%s'", p);
         }
@@ -159,8 +159,8 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
     assert_int_equal(io_file_open(&f->io, name, PAGES * IO_BLOCK, &handle), 0);
     io_file_close(&f->io, handle);
     uint8_t *data = fake_find(f, name)->data + page * IO_BLOCK;
-    if (h.place == UINT32_MAX) h.place = (uint32_t)page;
-    struct record_segment s = {.log_id = LOG_ID,
+    if (h.page_index == UINT32_MAX) h.page_index = (uint32_t)page;
+    struct wal_segment_header s = {.wal_id = LOG_ID,
                                .sequence = h.sequence,
                                .epoch = h.epoch,
                                .lsn = h.lsn,
@@ -169,7 +169,7 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
     if (block)
         put_block(&h, data);
     else if (!zeros)
-        record_segment_put(&s, data);
+        wal_segment_header_encode(&s, data);
     if (flip) data[block ? 70 : 18] ^= 4; /* in the place; in the version */
 }
 
@@ -197,10 +197,10 @@ static void expect_no_header_beyond_the_cut(const struct rig *g)
 {
     for (uint32_t i = 0; i < g->f.file_count; i++) {
         const struct fake_file *f = &g->f.file[i];
-        struct record_segment h;
-        if (!f->data || record_segment_get(bytes_of(f->data, f->size), &h) != RECORD_OK) continue;
+        struct wal_segment_header h;
+        if (!f->data || wal_segment_header_decode(bytes_of(f->data, f->size), &h) != WAL_DECODE_OK) continue;
         if (h.sequence >= g->l->segment[0]->sequence)
-            assert_string_equal(log_segment_of(g->l, h.sequence)->name, f->name);
+            assert_string_equal(wal_segment_of(g->l, h.sequence)->name, f->name);
     }
 }
 
@@ -211,17 +211,17 @@ TEST(each_kind_of_damage_is_told_from_a_torn_write)
         struct rig g;
         rig_init(&g, i, PAGES * IO_BLOCK);
         put_disk(&g.f, row->disk);
-        int print = log_print(&g.f.io, false, ignore_line, NULL);
-        enum log_open_result e = rig_open(&g);
+        int print = wal_print(&g.f.io, false, ignore_line, NULL);
+        enum wal_open_result e = rig_open(&g);
         uint64_t last = g.replayed_count ? g.replayed[g.replayed_count - 1].r.chosen : 0;
-        if (e != row->result || (!e && (last != row->last || log_synced(g.l) != last)) ||
+        if (e != row->result || (!e && (last != row->last || wal_synced(g.l) != last)) ||
             print != row->print)
             fail_msg("%s: result %d (%s), last %d, print %d", row->what, e, g.error, (int)last,
                      print);
         for (uint32_t k = 1; k < g.replayed_count; k++)
             assert_true(g.replayed[k].r.chosen == g.replayed[k - 1].r.chosen + 1);
         /* a line for the operator: damage, or a torn tail that was cut */
-        assert_int_equal(strlen(g.error) > 0, e != LOG_OPENED || row->print == 1);
+        assert_int_equal(strlen(g.error) > 0, e != WAL_OPENED || row->print == 1);
         if (!e) expect_no_header_beyond_the_cut(&g);
         rig_deinit(&g);
     }
@@ -239,7 +239,7 @@ TEST(every_cut_is_final)
             rig_init(&g, i, PAGES * IO_BLOCK);
             put_disk(&g.f, row->disk);
             rig_start(&g);
-            log_turn(g.l);
+            wal_end_iteration(g.l);
             rig_crash(&g, landed ? UINT64_MAX : 0);
             rig_start(&g);
             uint64_t last = g.replayed_count ? g.replayed[g.replayed_count - 1].r.chosen : 0;
@@ -265,18 +265,18 @@ TEST(a_file_of_another_format_version_or_another_log_is_named)
     uint8_t saved[IO_BLOCK];
     memcpy(saved, file->data, IO_BLOCK);
 
-    struct record_segment h;
+    struct wal_segment_header h;
     memcpy(&h, file->data, sizeof h);
     h.version = 2;
     memcpy(file->data, &h, sizeof h);
     h.checksum = hash64(bytes_of(file->data + 16, IO_BLOCK - 16), 0);
     memcpy(file->data, &h, sizeof h);
-    assert_int_equal(rig_open(&g), LOG_E_FORMAT);
+    assert_int_equal(rig_open(&g), WAL_E_FORMAT);
     assert_non_null(strstr(g.error, "version 2"));
 
     memcpy(file->data, saved, IO_BLOCK);
     put_disk(&g.f, "H3:1");
-    assert_int_equal(rig_open(&g), LOG_E_FORMAT);
+    assert_int_equal(rig_open(&g), WAL_E_FORMAT);
     assert_non_null(strstr(g.error, "another log"));
     rig_deinit(&g);
 }

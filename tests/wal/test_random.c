@@ -44,26 +44,26 @@ static void value_of(uint64_t serial, uint32_t size, uint8_t *out)
 
 /* ---- appending ---- */
 
-static void say(struct model *m, struct said said, const struct log_record *r)
+static void say(struct model *m, struct said said, const struct wal_record *r)
 {
-    said.lsn = log_append(m->g.l, r);
+    said.lsn = wal_append(m->g.l, r);
     m->said = mem_realloc(m->said, (m->count + 1) * sizeof *m->said);
     m->said[m->count++] = said;
 }
 
-static struct log_record record_of(const struct said *said, uint8_t *value)
+static struct wal_record record_of(const struct said *said, uint8_t *value)
 {
-    struct log_record r = {
+    struct wal_record r = {
         .type = said->type, .group = said->group, .replica = (uint16_t)(said->group + 1)};
-    if (said->type == LOG_PROMISE) r.promised = paxos_ballot_make(said->serial, 1);
-    if (said->type == LOG_CHOSEN) r.chosen = said->serial;
-    if (said->type != LOG_ENTRY) return r;
+    if (said->type == WAL_PROMISE) r.promised = paxos_ballot_make(said->serial, 1);
+    if (said->type == WAL_CHOSEN) r.chosen = said->serial;
+    if (said->type != WAL_ENTRY) return r;
     value_of(said->serial, said->size, value);
     r.chosen = said->serial;
     r.value = bytes_of(value, said->size);
     r.entry = (struct paxos_entry){.position = said->position,
                                    .ballot = paxos_ballot_make(said->serial, 1),
-                                   .born = said->serial,
+                                   .origin = said->serial,
                                    .base = {said->position - 1, said->serial + 1},
                                    .hash = said->serial * 3,
                                    .size = said->size,
@@ -80,10 +80,10 @@ static void append(struct model *m, uint8_t type, uint32_t group, uint64_t posit
     struct said said = {.type = type,
                         .group = group,
                         .position = position,
-                        .serial = type == LOG_DROP ? 0 : ++m->serial,
+                        .serial = type == WAL_DROP ? 0 : ++m->serial,
                         .size = (uint32_t)prng_below(&m->random, limit)};
     if (m->count >= SERIALS) return;
-    struct log_record r = record_of(&said, value);
+    struct wal_record r = record_of(&said, value);
     say(m, said, &r);
 }
 
@@ -92,30 +92,30 @@ static void append_something(struct model *m)
     uint32_t group = (uint32_t)prng_below(
         &m->random, prng_chance(&m->random, 700000) ? 2 : GROUPS); /* some are colder */
     uint64_t next = m->next[group], dice = prng_below(&m->random, 1000);
-    if (log_room(m->g.l) == LOG_ROOM_NONE || next + 1 >= POSITIONS) return;
+    if (wal_space_state(m->g.l) == WAL_SPACE_NONE || next + 1 >= POSITIONS) return;
     if (dice < 800)
-        append(m, LOG_ENTRY, group, m->next[group]++);
+        append(m, WAL_ENTRY, group, m->next[group]++);
     else if (dice < 880 && next > m->floor[group] + 3)
-        append(m, LOG_ENTRY, group, next - 1 - prng_below(&m->random, 3));
+        append(m, WAL_ENTRY, group, next - 1 - prng_below(&m->random, 3));
     else if (dice < 940)
-        append(m, LOG_PROMISE, group, 0);
+        append(m, WAL_PROMISE, group, 0);
     else if (dice < 997)
-        append(m, LOG_CHOSEN, group, 0);
+        append(m, WAL_CHOSEN, group, 0);
     else
-        append(m, LOG_DROP, group, 0), append(m, LOG_PROMISE, group, 0);
+        append(m, WAL_DROP, group, 0), append(m, WAL_PROMISE, group, 0);
 }
 
 static void raise_floor(struct model *m, uint32_t group, uint64_t floor)
 {
     if (floor <= m->floor[group]) return;
     m->floor[group] = floor;
-    log_set_floor(m->g.l, group, floor);
+    wal_set_floor(m->g.l, group, floor);
 }
 
 /* ---- reading ---- */
 
 struct model_read {
-    struct log_read read;
+    struct wal_read read;
     struct model *m;
 };
 
@@ -124,8 +124,8 @@ static uint64_t latest(const struct model *m, uint32_t group, uint64_t position)
     for (uint32_t i = m->count; i-- > 0;) {
         const struct said *s = &m->said[i];
         if (s->group != group) continue;
-        if (s->type == LOG_DROP) return 0;
-        if (s->type == LOG_ENTRY && s->position == position) return s->serial;
+        if (s->type == WAL_DROP) return 0;
+        if (s->type == WAL_ENTRY && s->position == position) return s->serial;
     }
     return 0;
 }
@@ -137,15 +137,15 @@ static const struct said *said_by_serial(const struct model *m, uint64_t serial)
     return NULL;
 }
 
-static void expect_same(const struct model *m, const struct log_record *r, uint64_t serial)
+static void expect_same(const struct model *m, const struct wal_record *r, uint64_t serial)
 {
     static uint8_t value[SEGMENT];
     const struct said *said = said_by_serial(m, serial);
     if (!said) fail_msg("record with serial %d was never appended", (int)serial);
-    struct log_record expected = record_of(said, value);
+    struct wal_record expected = record_of(said, value);
     assert_int_equal(r->group, expected.group);
     assert_int_equal(r->replica, expected.replica);
-    if (r->type != LOG_ENTRY)
+    if (r->type != WAL_ENTRY)
         return; /* a moved promise carries a later watermark, and may stem from an entry */
     assert_int_equal(r->type, expected.type);
     /* A moved entry carries the latest watermark of its group, for its first record may die. */
@@ -154,15 +154,15 @@ static void expect_same(const struct model *m, const struct log_record *r, uint6
         assert_true(r->chosen > expected.chosen && later && later->group == r->group);
     }
     assert_true(r->entry.position == expected.entry.position);
-    assert_true(r->entry.ballot == expected.entry.ballot && r->entry.born == expected.entry.born);
+    assert_true(r->entry.ballot == expected.entry.ballot && r->entry.origin == expected.entry.origin);
     assert_true(r->entry.base.position == expected.entry.base.position &&
-                r->entry.base.born == expected.entry.base.born);
+                r->entry.base.origin == expected.entry.base.origin);
     assert_true(r->entry.hash == expected.entry.hash && r->entry.size == expected.entry.size);
     assert_int_equal(r->entry.kind, expected.entry.kind);
     assert_true(bytes_equal(r->value, expected.value));
 }
 
-static void read_done(void *ctx, struct log_read *r, const struct log_record *records,
+static void read_done(void *ctx, struct wal_read *r, const struct wal_record *records,
                       uint32_t count)
 {
     struct model_read *read = ctx;
@@ -182,37 +182,37 @@ static void start_read(struct model *m)
     uint64_t back = prng_below(&m->random, prng_chance(&m->random, 200000) ? m->next[group] : 60);
     uint64_t position = m->next[group] > back ? m->next[group] - back : 1;
     read->m = m;
-    read->read = (struct log_read){.group = group,
+    read->read = (struct wal_read){.group = group,
                                    .position = position,
                                    .last = position + prng_below(&m->random, 30),
                                    .bytes_max = (uint32_t)prng_below(&m->random, 20000),
                                    .done = read_done,
                                    .ctx = read};
     m->reads++;
-    log_read(m->g.l, &read->read);
+    wal_read(m->g.l, &read->read);
 }
 
 /* ---- comparing ---- */
 
-static uint64_t serial_of(const struct log_record *r)
+static uint64_t serial_of(const struct wal_record *r)
 {
-    if (r->type == LOG_ENTRY) return paxos_ballot_round(r->entry.ballot);
-    return r->type == LOG_PROMISE  ? paxos_ballot_round(r->promised)
-           : r->type == LOG_CHOSEN ? r->chosen
+    if (r->type == WAL_ENTRY) return paxos_ballot_round(r->entry.ballot);
+    return r->type == WAL_PROMISE  ? paxos_ballot_round(r->promised)
+           : r->type == WAL_CHOSEN ? r->chosen
                                    : 0;
 }
 
 static void fold(struct state *s, uint8_t type, uint32_t group, uint64_t position, uint64_t serial)
 {
-    if (type == LOG_DROP) {
+    if (type == WAL_DROP) {
         s->there[group] = false;
         s->promise[group] = 0;
         memset(s->latest[group], 0, sizeof s->latest[group]);
         return;
     }
     s->there[group] = true;
-    if (type == LOG_ENTRY) s->latest[group][position] = serial;
-    if (type != LOG_CHOSEN && serial > s->promise[group]) s->promise[group] = serial;
+    if (type == WAL_ENTRY) s->latest[group][position] = serial;
+    if (type != WAL_CHOSEN && serial > s->promise[group]) s->promise[group] = serial;
 }
 
 /* Checks each replayed record and their order, folds them, and cuts the model to what survived. */
@@ -220,17 +220,17 @@ static void take_replay(struct model *m, uint64_t reported, struct state *replay
 {
     uint64_t last = 0, drops = 0;
     for (uint32_t i = 0; i < m->g.replayed_count; i++) {
-        const struct log_record *r = &m->g.replayed[i].r;
+        const struct wal_record *r = &m->g.replayed[i].r;
         uint64_t serial = serial_of(r);
         fold(replayed, r->type, r->group, r->entry.position, serial);
-        drops = r->type == LOG_DROP ? drops + 1 : serial > last ? 0 : drops;
+        drops = r->type == WAL_DROP ? drops + 1 : serial > last ? 0 : drops;
         if (serial > last) last = serial;
         if (serial) expect_same(m, r, serial);
     }
     uint32_t kept = 0;
     for (uint32_t i = 0; i < m->count; i++)
         if (m->said[i].serial && m->said[i].serial <= last) kept = i + 1;
-    while (drops && kept < m->count && m->said[kept].type == LOG_DROP) kept++, drops--;
+    while (drops && kept < m->count && m->said[kept].type == WAL_DROP) kept++, drops--;
     for (uint32_t i = kept; i < m->count; i++) {
         if (m->said[i].lsn <= reported)
             fail_msg("record %u (type %d, lsn %d) was reported synced (up to %d) and is gone", i,
@@ -248,7 +248,7 @@ static void compare(struct model *m, uint64_t reported)
         fold(expected, m->said[i].type, m->said[i].group, m->said[i].position, m->said[i].serial);
     for (uint32_t group = 0; group < GROUPS; group++) {
         assert_int_equal(replayed->there[group], expected->there[group]);
-        assert_int_equal(log_has_group(m->g.l, group), expected->there[group]);
+        assert_int_equal(wal_has_group(m->g.l, group), expected->there[group]);
         assert_true(replayed->promise[group] == expected->promise[group]);
         for (uint64_t p = m->floor[group]; p < POSITIONS; p++)
             assert_true(replayed->latest[group][p] == expected->latest[group][p]);
@@ -263,7 +263,7 @@ static void restart(struct model *m)
     rig_start(&m->g);
     compare(m, reported);
     for (uint32_t group = 0; group < GROUPS; group++) {
-        log_set_floor(m->g.l, group, m->floor[group]);
+        wal_set_floor(m->g.l, group, m->floor[group]);
         if (m->next[group] < m->floor[group]) m->next[group] = m->floor[group];
     }
     /* lsns begin anew behind what was replayed: what the model keeps is synced. */
@@ -275,7 +275,7 @@ static void crash(struct model *m)
     static const uint32_t land[] = {0, 300000, 900000, 1000000};
     m->crashes++;
     fake_crash(&m->g.f, land[prng_below(&m->random, 4)]);
-    log_abandon(m->g.l);
+    wal_abandon(m->g.l);
     m->g.l = NULL;
     restart(m);
 }
@@ -285,7 +285,7 @@ static void crash(struct model *m)
 static void relieve(struct model *m)
 {
     uint32_t group;
-    if (log_pressure(m->g.l, &group)) {
+    if (wal_pressure(m->g.l, &group)) {
         uint64_t next = m->next[group];
         raise_floor(m, group, next - prng_below(&m->random, next < 4 ? next : 4));
     }
@@ -300,17 +300,17 @@ static void step(struct model *m)
     if (dice < 500)
         append_something(m);
     else if (dice < 700)
-        log_turn(m->g.l);
+        wal_end_iteration(m->g.l);
     else if (dice < 950)
         fake_run(&m->g.f, (uint32_t)prng_below(&m->random, 4), true);
     else if (dice < 970)
-        m->g.f.now += LOG_IDLE_NS;
+        m->g.f.now += WAL_IDLE_NS;
     else if (dice < 990)
         relieve(m);
     else if (dice < 994)
-        m->g.f.room = prng_chance(&m->random, 500000) ? 0 : INT64_MAX, m->g.f.now += LOG_RETRY_NS;
+        m->g.f.room = prng_chance(&m->random, 500000) ? 0 : INT64_MAX, m->g.f.now += WAL_RETRY_NS;
     else if (dice < 996)
-        log_check(m->g.l);
+        wal_check(m->g.l);
 }
 
 static void model_init(struct model *m, uint64_t seed)
@@ -353,9 +353,9 @@ TEST(a_log_that_crashes_at_random_agrees_with_a_naive_model)
             crash(&m);
         }
         m.g.f.room = INT64_MAX;
-        m.g.f.now += LOG_RETRY_NS;
+        m.g.f.now += WAL_RETRY_NS;
         for (int i = 0; i < 4; i++) rig_settle(&m.g);
-        assert_true(log_synced(m.g.l) == log_appended(m.g.l));
+        assert_true(wal_synced(m.g.l) == wal_appended(m.g.l));
         recycled += m.g.l->stats.recycled;
         crash(&m);
         reads += m.reads, hits += m.hits, cuts += m.cuts;
@@ -378,10 +378,10 @@ TEST(a_flipped_bit_or_a_lost_page_is_noticed_or_harmless)
         for (int i = 0; i < 600; i++) step(&m);
         m.g.f.room = INT64_MAX;
         for (int i = 0; i < 4; i++) {
-            m.g.f.now += LOG_RETRY_NS; /* idle: the beat is written */
+            m.g.f.now += WAL_RETRY_NS; /* idle: the beat is written */
             rig_settle(&m.g);
         }
-        const struct log_segment *s = m.g.l->segment[prng_below(&m.random, m.g.l->segment_count)];
+        const struct wal_segment *s = m.g.l->segment[prng_below(&m.random, m.g.l->segment_count)];
         uint64_t at = prng_below(&m.random,
                                  s == m.g.l->segment[m.g.l->segment_count - 1] ? s->end : s->bytes);
         uint64_t page = at & ~(uint64_t)(IO_BLOCK - 1);
@@ -391,9 +391,9 @@ TEST(a_flipped_bit_or_a_lost_page_is_noticed_or_harmless)
             memset(fake_find(&m.g.f, s->name)->data + page, 0, IO_BLOCK); /* never arrived */
         uint64_t reported = m.g.synced - 1; /* the beat itself is not proven, and nobody's */
         rig_crash(&m.g, 0);
-        enum log_open_result e = rig_open(&m.g);
+        enum wal_open_result e = rig_open(&m.g);
         if (e) {
-            assert_int_equal(e, LOG_E_CORRUPT);
+            assert_int_equal(e, WAL_E_CORRUPT);
             noticed++;
         } else {
             compare(&m, reported);

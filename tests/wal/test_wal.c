@@ -36,32 +36,32 @@ static uint64_t fill_segment(struct rig *g, uint32_t group, uint64_t position)
 TEST(what_was_synced_comes_back_in_order_with_all_its_fields)
 {
     RIG(g);
-    struct log_record e = rig_entry(3, 41, 6, BYTES("hello"));
-    log_append(g.l, &e);
+    struct wal_record e = rig_entry(3, 41, 6, BYTES("hello"));
+    wal_append(g.l, &e);
     rig_append_promise(&g, 4, 9);
-    log_append(g.l,
-               &(struct log_record){.type = LOG_CHOSEN, .group = 3, .replica = 7, .chosen = 41});
-    struct log_record noop = rig_entry(3, 42, 6, (struct bytes){0});
-    uint64_t lsn = log_append(g.l, &noop);
+    wal_append(g.l,
+               &(struct wal_record){.type = WAL_CHOSEN, .group = 3, .replica = 7, .chosen = 41});
+    struct wal_record noop = rig_entry(3, 42, 6, (struct bytes){0});
+    uint64_t lsn = wal_append(g.l, &noop);
     rig_settle(&g);
-    assert_true(log_synced(g.l) == log_appended(g.l) && g.synced >= lsn);
+    assert_true(wal_synced(g.l) == wal_appended(g.l) && g.synced >= lsn);
     rig_crash(&g, 0);
     rig_start(&g);
 
     assert_int_equal(g.replayed_count, 4);
-    const struct log_record *r = &g.replayed[0].r;
-    assert_int_equal(r->type, LOG_ENTRY);
+    const struct wal_record *r = &g.replayed[0].r;
+    assert_int_equal(r->type, WAL_ENTRY);
     assert_int_equal(r->group, 3);
     assert_int_equal(r->replica, 7);
     assert_true(r->chosen == e.chosen && r->entry.position == 41 &&
                 r->entry.ballot == e.entry.ballot);
-    assert_true(r->entry.born == e.entry.born && r->entry.base.position == 40 &&
-                r->entry.base.born == e.entry.base.born);
+    assert_true(r->entry.origin == e.entry.origin && r->entry.base.position == 40 &&
+                r->entry.base.origin == e.entry.base.origin);
     assert_true(r->entry.hash == e.entry.hash && r->entry.size == 5 && r->entry.kind == PAXOS_DATA);
     EXPECT_BYTES(r->value, "hello");
-    assert_true(g.replayed[1].r.type == LOG_PROMISE &&
+    assert_true(g.replayed[1].r.type == WAL_PROMISE &&
                 g.replayed[1].r.promised == paxos_ballot_make(9, 3));
-    assert_true(g.replayed[2].r.type == LOG_CHOSEN && g.replayed[2].r.chosen == 41);
+    assert_true(g.replayed[2].r.type == WAL_CHOSEN && g.replayed[2].r.chosen == 41);
     assert_true(g.replayed[3].r.entry.kind == PAXOS_NOOP && g.replayed[3].r.value.size == 0);
     rig_deinit(&g);
 }
@@ -73,18 +73,18 @@ TEST(what_a_turn_appends_leaves_as_one_write_and_at_most_two_are_in_flight)
     uint64_t before = g.f.writes;
     rig_append_entry(&g, 1, 1, 1, "value");
     assert_true(g.f.writes == before); /* nothing leaves before the end of the turn */
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     assert_true(g.f.writes == before + 1);
     for (uint64_t i = 2; i <= 5; i++) {
         rig_append_entry(&g, 1, i, 1, "value");
-        log_turn(g.l);
+        wal_end_iteration(g.l);
     }
     assert_true(g.f.writes == before + 2);
     fake_run_one(&g.f, 0);
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     assert_true(g.f.writes == before + 3); /* the three that queued meanwhile, together */
     rig_settle(&g);
-    assert_true(log_synced(g.l) == log_appended(g.l));
+    assert_true(wal_synced(g.l) == wal_appended(g.l));
     rig_deinit(&g);
 }
 
@@ -95,19 +95,19 @@ TEST(behind_a_write_of_many_records_the_next_gathers_until_that_ends_or_is_slow)
     uint64_t before = g.f.writes, position = 0;
     for (int turn = 0; turn < 3; turn++) {
         for (int i = 0; i < 10; i++) rig_append_entry(&g, 1, ++position, 1, "value");
-        log_turn(g.l);
+        wal_end_iteration(g.l);
     }
     assert_true(g.f.writes == before + 1);
     fake_run_one(&g.f, 0);
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     rig_append_entry(&g, 1, ++position, 1, "value");
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     assert_true(g.f.writes == before + 2);
     g.f.now += 10000000;
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     assert_true(g.f.writes == before + 3);
     rig_settle(&g);
-    assert_true(log_synced(g.l) == log_appended(g.l));
+    assert_true(wal_synced(g.l) == wal_appended(g.l));
     rig_deinit(&g);
 }
 
@@ -115,15 +115,15 @@ TEST(writes_that_complete_out_of_order_are_reported_in_order)
 {
     RIG(g);
     rig_settle(&g);
-    uint64_t synced = log_synced(g.l), first = rig_append_entry(&g, 1, 1, 1, "a");
-    log_turn(g.l);
+    uint64_t synced = wal_synced(g.l), first = rig_append_entry(&g, 1, 1, 1, "a");
+    wal_end_iteration(g.l);
     uint64_t second = rig_append_entry(&g, 1, 2, 1, "b");
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     fake_run_one(&g.f, 1);
-    assert_true(log_synced(g.l) == synced && log_write_age(g.l, g.f.now) > 0);
+    assert_true(wal_synced(g.l) == synced && wal_write_age(g.l, g.f.now) > 0);
     fake_run_one(&g.f, 0);
-    assert_true(log_synced(g.l) == second && second == first + 1 && g.synced == second);
-    assert_true(log_write_age(g.l, g.f.now) == 0);
+    assert_true(wal_synced(g.l) == second && second == first + 1 && g.synced == second);
+    assert_true(wal_write_age(g.l, g.f.now) == 0);
     rig_deinit(&g);
 }
 
@@ -133,9 +133,9 @@ TEST(a_write_that_never_completed_is_never_reported_even_if_a_later_one_landed)
     rig_append_entry(&g, 1, 1, 1, "kept");
     rig_settle(&g);
     rig_append_entry(&g, 1, 2, 1, "lost");
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     rig_append_entry(&g, 1, 3, 1, "landed");
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     rig_crash(&g, 2); /* the second write landed, the first did not */
     rig_start(&g);
     assert_non_null(rig_replayed_entry(&g, 1, 1));
@@ -145,7 +145,7 @@ TEST(a_write_that_never_completed_is_never_reported_even_if_a_later_one_landed)
     /* A write of the first one's size, so that the second one's leftover lies right behind it, with
      * just the lsn that follows. */
     rig_append_entry(&g, 1, 2, 2, "new");
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     rig_crash(&g, 1);
     rig_start(&g);
     assert_non_null(rig_replayed_entry(&g, 1, 2));
@@ -163,7 +163,7 @@ TEST(a_log_goes_on_over_segments_whose_files_were_made_before_they_were_needed)
     rig_start(&g);
     assert_true(g.replayed_count == next - 1);
     for (uint64_t i = 1; i < next; i++) assert_true(g.replayed[i - 1].r.entry.position == i);
-    assert_true(log_first(g.l, 1) == 1);
+    assert_true(wal_first(g.l, 1) == 1);
     rig_deinit(&g);
 }
 
@@ -188,9 +188,9 @@ TEST(entries_are_read_from_the_queue_from_writes_in_flight_and_from_disk)
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "one");
     assert_string_equal(rig_read(&g, 1, 1), "one");
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     rig_append_entry(&g, 1, 2, 1, "two");
-    assert_true(g.l->flying_count == 1);
+    assert_true(g.l->in_flight_count == 1);
     assert_string_equal(rig_read(&g, 1, 1), "one");
     assert_string_equal(rig_read(&g, 1, 2), "two");
     rig_settle(&g);
@@ -209,13 +209,13 @@ TEST(entries_are_read_from_the_queue_from_writes_in_flight_and_from_disk)
 }
 
 struct range {
-    struct log_read read;
+    struct wal_read read;
     uint64_t next;
     uint32_t calls, most;
     bool end;
 };
 
-static void range_done(void *ctx, struct log_read *r, const struct log_record *records,
+static void range_done(void *ctx, struct wal_read *r, const struct wal_record *records,
                        uint32_t count)
 {
     struct range *range = ctx;
@@ -240,13 +240,13 @@ TEST(a_range_is_read_in_order_within_its_budget)
     }
     struct range range = {.next = 1};
     while (range.next <= 400 && !range.end) {
-        range.read = (struct log_read){.group = 1,
+        range.read = (struct wal_read){.group = 1,
                                        .position = range.next,
                                        .last = 400,
                                        .bytes_max = 4000,
                                        .done = range_done,
                                        .ctx = &range};
-        log_read(g.l, &range.read);
+        wal_read(g.l, &range.read);
         rig_settle(&g);
     }
     assert_true(range.next == 401 && range.most > 10 && range.most < 40);
@@ -258,21 +258,21 @@ TEST(what_is_below_the_floor_is_not_read_any_more)
     RIG(g);
     for (uint64_t i = 1; i <= 300; i++) rig_append_entry(&g, 1, i, 1, "v");
     rig_settle(&g);
-    log_set_floor(g.l, 1, 130);
-    log_check(g.l);
-    assert_true(log_first(g.l, 1) == 130);
+    wal_set_floor(g.l, 1, 130);
+    wal_check(g.l);
+    assert_true(wal_first(g.l, 1) == 130);
     assert_string_equal(rig_read(&g, 1, 129), "-");
     assert_string_equal(rig_read(&g, 1, 130), "v");
-    log_set_floor(g.l, 1, 100); /* never goes back */
-    assert_true(log_first(g.l, 1) == 130);
-    log_set_floor(g.l, 1, 301);
-    log_check(g.l);
-    assert_true(log_first(g.l, 1) == 0 && log_has_group(g.l, 1));
+    wal_set_floor(g.l, 1, 100); /* never goes back */
+    assert_true(wal_first(g.l, 1) == 130);
+    wal_set_floor(g.l, 1, 301);
+    wal_check(g.l);
+    assert_true(wal_first(g.l, 1) == 0 && wal_has_group(g.l, 1));
     rig_append_entry(&g, 1, 300, 2, "late");
-    assert_true(log_first(g.l, 1) == 0 && g.l->segment[0]->live == 0);
+    assert_true(wal_first(g.l, 1) == 0 && g.l->segment[0]->live == 0);
     assert_string_equal(rig_read(&g, 1, 300), "-");
     rig_append_entry(&g, 1, 90000000000, 1, "far"); /* after a snapshot */
-    assert_true(log_first(g.l, 1) == 90000000000);
+    assert_true(wal_first(g.l, 1) == 90000000000);
     assert_string_equal(rig_read(&g, 1, 90000000000), "far");
     rig_deinit(&g);
 }
@@ -283,12 +283,12 @@ TEST(a_damaged_record_is_not_handed_out)
     rig_append_entry(&g, 1, 1, 1, "sound");
     rig_append_entry(&g, 1, 2, 1, "damaged");
     rig_settle(&g);
-    const struct log_place *p = index_find(index_group(g.l, 1), 2);
+    const struct wal_location *p = index_find(index_group(g.l, 1), 2);
     fake_flip(&g.f, "log-000001", p->offset + p->size - 2);
     assert_string_equal(rig_read(&g, 1, 1), "sound");
     assert_string_equal(rig_read(&g, 1, 2), "-");
-    struct log_stats stats;
-    log_stats(g.l, &stats);
+    struct wal_stats stats;
+    wal_stats(g.l, &stats);
     assert_true(stats.read_errors == 1);
     rig_deinit(&g);
 }
@@ -300,10 +300,10 @@ TEST(a_sound_record_that_is_not_the_one_appended_is_not_handed_out)
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "old");
     rig_settle(&g);
-    struct log_place old = *index_find(index_group(g.l, 1), 1);
+    struct wal_location old = *index_find(index_group(g.l, 1), 1);
     rig_append_entry(&g, 1, 1, 2, "new");
     rig_settle(&g);
-    const struct log_place *now = index_find(index_group(g.l, 1), 1);
+    const struct wal_location *now = index_find(index_group(g.l, 1), 1);
     uint8_t *data = fake_find(&g.f, "log-000001")->data;
     assert_true(old.size == now->size && old.offset != now->offset);
     memcpy(data + now->offset, data + old.offset, old.size);
@@ -318,10 +318,10 @@ TEST(an_entry_replaced_during_a_read_is_not_handed_out)
     rig_append_entry(&g, 1, 2, 1, "v");
     rig_settle(&g);
     struct range range = {.next = 1};
-    range.read = (struct log_read){
+    range.read = (struct wal_read){
         .group = 1, .position = 1, .last = 2, .bytes_max = 100, .done = range_done, .ctx = &range};
-    log_read(g.l, &range.read);
-    log_turn(g.l);
+    wal_read(g.l, &range.read);
+    wal_end_iteration(g.l);
     rig_append_entry(&g, 1, 2, 2, "w");
     fake_run(&g.f, UINT32_MAX, false);
     assert_true(range.calls == 1 && range.next == 2 && g.l->stats.read_errors == 0);
@@ -334,12 +334,12 @@ TEST(a_group_dropped_during_a_read_is_not_handed_out)
     rig_append_entry(&g, 1, 1, 1, "v");
     rig_settle(&g);
     struct range range = {.next = 1};
-    range.read = (struct log_read){
+    range.read = (struct wal_read){
         .group = 1, .position = 1, .last = 1, .bytes_max = 100, .done = range_done, .ctx = &range};
-    log_read(g.l, &range.read);
-    log_turn(g.l);
+    wal_read(g.l, &range.read);
+    wal_end_iteration(g.l);
     assert_int_equal(range.calls, 0);
-    log_drop_group(g.l, 1);
+    wal_drop_group(g.l, 1);
     fake_run(&g.f, UINT32_MAX, false);
     assert_true(range.calls == 1 && range.end);
     rig_deinit(&g);
@@ -351,11 +351,11 @@ TEST(a_segment_in_which_nothing_counts_is_used_again)
     uint64_t next = 1;
     for (int i = 0; i < 20; i++) {
         next = fill_segment(&g, 1, next);
-        log_set_floor(g.l, 1, next - 1);
+        wal_set_floor(g.l, 1, next - 1);
     }
     rig_settle(&g);
-    struct log_stats stats;
-    log_stats(g.l, &stats);
+    struct wal_stats stats;
+    wal_stats(g.l, &stats);
     assert_true(stats.recycled >= 18 && stats.segments <= 2);
     uint32_t files = 0;
     for (uint32_t i = 0; i < g.f.file_count; i++) files += g.f.file[i].data != NULL;
@@ -363,7 +363,7 @@ TEST(a_segment_in_which_nothing_counts_is_used_again)
     rig_crash(&g, 0);
     rig_start(&g);
     assert_non_null(rig_replayed_entry(&g, 1, next - 1));
-    assert_true(log_first(g.l, 1) > next - 40);
+    assert_true(wal_first(g.l, 1) > next - 40);
     rig_deinit(&g);
 }
 
@@ -372,13 +372,13 @@ TEST(a_promise_that_lives_only_in_a_dying_segment_is_moved_first)
     RIG(g);
     rig_append_promise(&g, 5, 77);
     rig_append_entry(&g, 6, 1, 88, "accepting binds as a promise does");
-    log_append(g.l,
-               &(struct log_record){.type = LOG_CHOSEN, .group = 8, .replica = 7, .chosen = 3});
+    wal_append(g.l,
+               &(struct wal_record){.type = WAL_CHOSEN, .group = 8, .replica = 7, .chosen = 3});
     uint64_t next = 1;
-    log_set_floor(g.l, 6, 2);
+    wal_set_floor(g.l, 6, 2);
     for (int i = 0; i < 6; i++) {
         next = fill_segment(&g, 1, next);
-        log_set_floor(g.l, 1, next - 1);
+        wal_set_floor(g.l, 1, next - 1);
     }
     rig_settle(&g);
     assert_true(g.l->segment[0]->sequence > 4);
@@ -386,7 +386,7 @@ TEST(a_promise_that_lives_only_in_a_dying_segment_is_moved_first)
     rig_start(&g);
     assert_true(rig_replayed_promise(&g, 5) == 77);
     assert_true(rig_replayed_promise(&g, 6) == 88);
-    assert_true(log_has_group(g.l, 8) && !log_has_group(g.l, 9));
+    assert_true(wal_has_group(g.l, 8) && !wal_has_group(g.l, 9));
     rig_deinit(&g);
 }
 
@@ -396,10 +396,10 @@ TEST(a_segment_dies_only_when_what_replaced_its_records_is_on_disk)
     rig_append_promise(&g, 5, 77);
     uint64_t next = fill_segment(&g, 1, 1);
     rig_settle(&g);
-    log_set_floor(g.l, 1, next - 1);
+    wal_set_floor(g.l, 1, next - 1);
     uint64_t oldest = g.l->segment[0]->sequence;
-    log_turn(g.l); /* the promise is appended again, and being written */
-    log_turn(g.l);
+    wal_end_iteration(g.l); /* the promise is appended again, and being written */
+    wal_end_iteration(g.l);
     assert_true(g.l->segment[0]->sequence == oldest);
     rig_crash(&g, 0);
     rig_start(&g);
@@ -414,11 +414,11 @@ TEST(a_dropped_group_holds_its_segments_until_the_drop_is_on_disk)
     uint64_t next = fill_segment(&g, 1, 1);
     rig_append_promise(&g, 3, 5);
     rig_settle(&g);
-    log_set_floor(g.l, 1, next - 1);
-    log_turn(g.l);
+    wal_set_floor(g.l, 1, next - 1);
+    wal_end_iteration(g.l);
     uint64_t oldest = g.l->segment[0]->sequence;
-    log_drop_group(g.l, 3);
-    for (int i = 0; i < 3; i++) log_turn(g.l);
+    wal_drop_group(g.l, 3);
+    for (int i = 0; i < 3; i++) wal_end_iteration(g.l);
     assert_true(g.l->segment[0]->sequence == oldest);
     rig_settle(&g);
     assert_true(g.l->segment[0]->sequence > oldest);
@@ -432,11 +432,11 @@ TEST(a_replaced_entry_holds_its_segment_until_its_successor_is_on_disk)
     uint64_t next = fill_segment(&g, 1, 1);
     rig_append_promise(&g, 3, 5);
     rig_settle(&g);
-    log_set_floor(g.l, 1, next - 1);
-    log_turn(g.l);
+    wal_set_floor(g.l, 1, next - 1);
+    wal_end_iteration(g.l);
     uint64_t oldest = g.l->segment[0]->sequence;
     rig_append_entry(&g, 3, 1, 6, "accepted again");
-    for (int i = 0; i < 3; i++) log_turn(g.l);
+    for (int i = 0; i < 3; i++) wal_end_iteration(g.l);
     assert_true(g.l->segment[0]->sequence == oldest);
     rig_settle(&g);
     assert_true(g.l->segment[0]->sequence > oldest);
@@ -450,16 +450,16 @@ TEST(a_death_is_on_disk_only_with_a_block_that_says_so)
     rig_settle(&g);
     uint64_t oldest = g.l->segment[0]->sequence;
     rig_append_entry(&g, 1, next++, 1, "a write begun before the death");
-    log_turn(g.l);
-    log_set_floor(g.l, 1, next - 2);
-    log_turn(g.l);
+    wal_end_iteration(g.l);
+    wal_set_floor(g.l, 1, next - 2);
+    wal_end_iteration(g.l);
     assert_true(g.l->segment[0]->sequence == oldest + 1);
     fake_run(&g.f, UINT32_MAX, false);
-    log_turn(g.l);
-    assert_true(g.l->oldest_durable == oldest && !list_empty(&g.l->dying));
+    wal_end_iteration(g.l);
+    assert_true(g.l->oldest_durable == oldest && !list_empty(&g.l->retired));
     rig_append_entry(&g, 1, next++, 1, "one begun after it");
     rig_settle(&g);
-    assert_true(g.l->oldest_durable == oldest + 1 && list_empty(&g.l->dying));
+    assert_true(g.l->oldest_durable == oldest + 1 && list_empty(&g.l->retired));
     rig_deinit(&g);
 }
 
@@ -467,27 +467,27 @@ TEST(the_few_entries_of_a_cold_group_are_moved_and_a_large_group_is_named)
 {
     RIG(g);
     g.l->options.quota_bytes = 3 * SEGMENT;
-    struct log_record cold = rig_entry(2, 10, 4, BYTES("cold"));
-    log_append(g.l, &cold);
+    struct wal_record cold = rig_entry(2, 10, 4, BYTES("cold"));
+    wal_append(g.l, &cold);
     uint64_t next = 1;
     uint32_t named = 0;
     for (int i = 0; i < 5; i++) next = fill_segment(&g, 1, next);
     rig_settle(&g);
     rig_settle(&g);
-    assert_true(log_pressure(g.l, &named) && named == 1);
-    log_set_floor(g.l, 1, next - 10);
+    assert_true(wal_pressure(g.l, &named) && named == 1);
+    wal_set_floor(g.l, 1, next - 10);
     rig_settle(&g);
-    assert_false(log_pressure(g.l, &named));
+    assert_false(wal_pressure(g.l, &named));
     assert_true(g.l->segment[0]->sequence > 2);
     assert_string_equal(rig_read(&g, 2, 10), "cold");
     rig_settle(&g);
     rig_crash(&g, 0);
     rig_start(&g);
-    const struct log_record *r = rig_replayed_entry(&g, 2, 10);
+    const struct wal_record *r = rig_replayed_entry(&g, 2, 10);
     assert_non_null(r);
-    assert_true(r->entry.ballot == cold.entry.ballot && r->entry.born == cold.entry.born &&
+    assert_true(r->entry.ballot == cold.entry.ballot && r->entry.origin == cold.entry.origin &&
                 r->chosen == cold.chosen);
-    assert_true(r->entry.base.position == 9 && r->entry.base.born == cold.entry.base.born &&
+    assert_true(r->entry.base.position == 9 && r->entry.base.origin == cold.entry.base.origin &&
                 r->entry.hash == cold.entry.hash);
     assert_true(r->replica == 7);
     rig_deinit(&g);
@@ -500,11 +500,11 @@ TEST(the_watermark_of_a_cold_group_outlives_the_segment_that_said_it)
     RIG(g);
     g.l->options.quota_bytes = 3 * SEGMENT;
     rig_append_entry(&g, 2, 10, 4, "cold");
-    log_append(g.l,
-               &(struct log_record){.type = LOG_CHOSEN, .group = 2, .replica = 7, .chosen = 10});
+    wal_append(g.l,
+               &(struct wal_record){.type = WAL_CHOSEN, .group = 2, .replica = 7, .chosen = 10});
     uint64_t next = 1, known = 0;
     for (int i = 0; i < 5; i++) next = fill_segment(&g, 1, next);
-    log_set_floor(g.l, 1, next - 10);
+    wal_set_floor(g.l, 1, next - 10);
     for (int i = 0; i < 4; i++) rig_settle(&g);
     assert_true(g.l->segment[0]->sequence > 2);
     fill_segment(&g, 1, next); /* a durable block says that the first segments are dead */
@@ -513,8 +513,8 @@ TEST(the_watermark_of_a_cold_group_outlives_the_segment_that_said_it)
     rig_crash(&g, 0);
     rig_start(&g);
     for (uint32_t k = 0; k < g.replayed_count; k++) {
-        const struct log_record *r = &g.replayed[k].r;
-        assert_false(r->group == 2 && r->type == LOG_CHOSEN); /* what was said first is gone */
+        const struct wal_record *r = &g.replayed[k].r;
+        assert_false(r->group == 2 && r->type == WAL_CHOSEN); /* what was said first is gone */
         if (r->group == 2 && r->chosen > known) known = r->chosen;
     }
     assert_true(known == 10);
@@ -530,7 +530,7 @@ TEST(entries_with_gaps_between_them_are_moved_too)
     rig_append_entry(&g, 2, 500, 1, "far");
     uint64_t next = 1;
     for (int i = 0; i < 5; i++) next = fill_segment(&g, 1, next);
-    log_set_floor(g.l, 1, next - 1);
+    wal_set_floor(g.l, 1, next - 1);
     for (int i = 0; i < 6; i++) rig_settle(&g);
     assert_true(g.l->segment[0]->sequence > 2 && !g.l->rewrite_failed);
     assert_string_equal(rig_read(&g, 2, 1), "one");
@@ -546,24 +546,24 @@ TEST(a_segment_is_not_used_again_while_it_is_being_read)
     rig_append_entry(&g, 2, 1, 1, "x");
     rig_settle(&g);
     struct range range = {.next = 1};
-    range.read = (struct log_read){
+    range.read = (struct wal_read){
         .group = 1, .position = 1, .last = 2, .bytes_max = 9000, .done = range_done, .ctx = &range};
-    log_read(g.l, &range.read);
-    log_turn(g.l);
-    struct log_segment *read = g.l->segment[0];
+    wal_read(g.l, &range.read);
+    wal_end_iteration(g.l);
+    struct wal_segment *read = g.l->segment[0];
     assert_int_equal(read->pins, 1);
-    log_set_floor(g.l, 1, next);
+    wal_set_floor(g.l, 1, next);
     for (int i = 0; i < 4;
          i++) { /* everything completes but the read, which is the oldest operation */
         rig_append_entry(&g, 2, 2, 1, "y");
-        log_turn(g.l);
+        wal_end_iteration(g.l);
         while (g.f.op_count > 1) fake_run_one(&g.f, 1);
     }
-    assert_false(list_empty(&g.l->dying));
-    assert_ptr_equal(LIST_OF(g.l->dying.next, struct log_segment, link), read);
+    assert_false(list_empty(&g.l->retired));
+    assert_ptr_equal(LIST_OF(g.l->retired.next, struct wal_segment, link), read);
     rig_settle(&g);
     assert_int_equal(range.calls, 1);
-    assert_true(list_empty(&g.l->dying));
+    assert_true(list_empty(&g.l->retired));
     rig_deinit(&g);
 }
 
@@ -573,15 +573,15 @@ TEST(a_dropped_and_recreated_group_does_not_get_its_old_records_back)
     rig_append_promise(&g, 3, 50);
     rig_append_entry(&g, 3, 1, 50, "old");
     rig_settle(&g);
-    log_drop_group(g.l, 3);
-    assert_false(log_has_group(g.l, 3));
+    wal_drop_group(g.l, 3);
+    assert_false(wal_has_group(g.l, 3));
     rig_append_promise(&g, 3, 2);
     rig_settle(&g);
     rig_crash(&g, 0);
     rig_start(&g);
     assert_true(rig_replayed_promise(&g, 3) == 2);
     assert_null(rig_replayed_entry(&g, 3, 1));
-    assert_true(log_has_group(g.l, 3) && log_first(g.l, 3) == 0);
+    assert_true(wal_has_group(g.l, 3) && wal_first(g.l, 3) == 0);
     rig_deinit(&g);
 }
 
@@ -590,29 +590,29 @@ TEST(a_full_disk_holds_appends_back_and_they_leave_when_there_is_room)
     RIG(g);
     rig_settle(&g); /* there is one spare */
     g.f.room = 0;
-    assert_int_equal(log_room(g.l), LOG_ROOM_OK);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     uint64_t next = fill_segment(&g, 1, 1);
     rig_settle(&g);
     rig_settle(&g);
-    assert_int_equal(log_room(g.l), LOG_ROOM_LOW);
-    while (log_room(g.l) == LOG_ROOM_LOW) {
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_LOW);
+    while (wal_space_state(g.l) == WAL_SPACE_LOW) {
         rig_append_entry(&g, 1, next++, 1, filler(3000));
         rig_settle(&g);
     }
-    assert_int_equal(log_room(g.l), LOG_ROOM_NONE);
-    uint64_t synced = log_synced(g.l);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
+    uint64_t synced = wal_synced(g.l);
     for (int i = 0; i < 30; i++) rig_append_entry(&g, 1, next++, 1, filler(3000));
     rig_settle(&g);
-    assert_true(log_synced(g.l) == synced);
+    assert_true(wal_synced(g.l) == synced);
 
     g.f.room = 20 * SEGMENT;
     rig_settle(&g);
-    assert_true(log_synced(g.l) == synced); /* tried once a second */
-    assert_true(log_deadline(g.l) <= g.f.now + LOG_RETRY_NS);
-    g.f.now += LOG_RETRY_NS;
+    assert_true(wal_synced(g.l) == synced); /* tried once a second */
+    assert_true(wal_deadline(g.l) <= g.f.now + WAL_RETRY_NS);
+    g.f.now += WAL_RETRY_NS;
     for (int i = 0; i < 5; i++) rig_settle(&g);
-    assert_true(log_synced(g.l) == log_appended(g.l));
-    assert_int_equal(log_room(g.l), LOG_ROOM_OK);
+    assert_true(wal_synced(g.l) == wal_appended(g.l));
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     rig_crash(&g, 0);
     rig_start(&g);
     assert_true(g.replayed_count == next - 1);
@@ -627,15 +627,15 @@ TEST(on_a_full_disk_a_segment_that_dies_makes_room_by_itself)
     rig_settle(&g);
     g.f.room = 0;
     uint64_t next = fill_segment(&g, 1, 1), last_of_first = next - 2;
-    while (log_room(g.l) != LOG_ROOM_NONE) {
+    while (wal_space_state(g.l) != WAL_SPACE_NONE) {
         rig_append_entry(&g, 1, next++, 1, filler(3000));
         rig_settle(&g);
     }
-    uint64_t waiting = log_appended(g.l);
-    assert_true(log_synced(g.l) < waiting);
-    log_set_floor(g.l, 1, last_of_first + 1);
+    uint64_t waiting = wal_appended(g.l);
+    assert_true(wal_synced(g.l) < waiting);
+    wal_set_floor(g.l, 1, last_of_first + 1);
     for (int i = 0; i < 4; i++) rig_settle(&g);
-    assert_true(log_synced(g.l) >= waiting);
+    assert_true(wal_synced(g.l) >= waiting);
     rig_crash(&g, 0);
     rig_start(&g);
     for (uint64_t i = last_of_first + 1; i < next; i++)
@@ -650,32 +650,32 @@ TEST(the_log_leaves_the_engine_the_room_to_flush_in)
     RIG(g);
     rig_settle(&g);
     g.f.room = 3 * SEGMENT;
-    log_set_reserve(g.l, SEGMENT, SEGMENT);
+    wal_set_reserve(g.l, SEGMENT, SEGMENT);
     uint64_t next = fill_segment(&g, 1, 1); /* takes the spare; the room would do for another */
     rig_settle(&g);
-    assert_int_equal(log_room(g.l), LOG_ROOM_OK);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     assert_int_equal(g.l->spare_count, 1);
     assert_true(g.f.room == 2 * SEGMENT);
 
-    log_set_reserve(g.l, 2 * SEGMENT - SEGMENT / 4, 0); /* fits, and hardly more */
+    wal_set_reserve(g.l, 2 * SEGMENT - SEGMENT / 4, 0); /* fits, and hardly more */
     uint64_t end = fill_segment(&g, 1, next);
     rig_settle(&g);
-    g.f.now += LOG_RETRY_NS;
+    g.f.now += WAL_RETRY_NS;
     rig_settle(&g);
     assert_true(g.f.room == 2 * SEGMENT); /* no segment was made of it */
-    assert_int_equal(log_room(g.l), LOG_ROOM_LOW);
-    log_set_reserve(g.l, 2 * SEGMENT - 1, 0);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_LOW);
+    wal_set_reserve(g.l, 2 * SEGMENT - 1, 0);
     rig_settle(&g);
-    assert_int_equal(log_room(g.l), LOG_ROOM_NONE);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
 
-    log_set_floor(g.l, 1, next - 1); /* flushed: the oldest segment dies and is the spare */
-    log_set_reserve(g.l, SEGMENT / 4, 0);
+    wal_set_floor(g.l, 1, next - 1); /* flushed: the oldest segment dies and is the spare */
+    wal_set_reserve(g.l, SEGMENT / 4, 0);
     rig_settle(&g);
     rig_append_entry(&g, 1, end, 1, "a block that tells of the death");
     for (int i = 0; i < 4; i++) rig_settle(&g);
     assert_int_equal(g.l->spare_count, 1);
     assert_true(g.f.room == 2 * SEGMENT);
-    assert_int_equal(log_room(g.l), LOG_ROOM_OK);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     rig_deinit(&g);
 }
 
@@ -685,20 +685,20 @@ TEST(a_spare_is_given_up_for_an_engine_that_cannot_write)
     rig_settle(&g);
     g.f.room = 0;
     assert_int_equal(g.l->spare_count, 1);
-    log_yield(g.l);
+    wal_release_spare(g.l);
     rig_settle(&g);
     assert_int_equal(g.l->spare_count, 0);
     assert_true(g.f.room == SEGMENT);
-    log_set_reserve(g.l, SEGMENT, 0);
+    wal_set_reserve(g.l, SEGMENT, 0);
     rig_settle(&g);
     assert_true(g.f.room == SEGMENT); /* it does not come back at once */
-    assert_int_equal(log_room(g.l), LOG_ROOM_NONE);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_NONE);
     g.f.room = 3 * SEGMENT;
-    log_set_reserve(g.l, SEGMENT, 0);
-    g.f.now += LOG_RETRY_NS;
+    wal_set_reserve(g.l, SEGMENT, 0);
+    g.f.now += WAL_RETRY_NS;
     for (int i = 0; i < 3; i++) rig_settle(&g);
     assert_int_equal(g.l->spare_count, 1);
-    assert_int_equal(log_room(g.l), LOG_ROOM_OK);
+    assert_int_equal(wal_space_state(g.l), WAL_SPACE_OK);
     rig_deinit(&g);
 }
 
@@ -706,16 +706,16 @@ TEST(a_failed_write_ends_the_process_and_reports_nothing)
 {
     RIG(g);
     rig_settle(&g);
-    uint64_t synced = log_synced(g.l);
+    uint64_t synced = wal_synced(g.l);
     rig_append_entry(&g, 1, 1, 1, "v");
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     g.f.fail_writes = 5;
     g.expects_fatal = true;
     if (!setjmp(g.on_fatal)) {
         fake_run_one(&g.f, 0);
         fail_msg("a failed write went unnoticed");
     }
-    assert_true(log_synced(g.l) == synced);
+    assert_true(wal_synced(g.l) == synced);
     assert_non_null(strstr(g.fatal, "log-000001"));
     g.l->pending = 0; /* the completion never came back */
     rig_deinit(&g);
@@ -728,20 +728,20 @@ TEST(an_idle_log_proves_its_last_write_once)
     rig_append_entry(&g, 1, 1, 1, "v");
     rig_settle(&g);
     uint64_t writes = g.f.writes;
-    assert_true(log_deadline(g.l) <= g.f.now + LOG_IDLE_NS && log_deadline(g.l) > g.f.now);
-    g.f.now += LOG_IDLE_NS;
+    assert_true(wal_deadline(g.l) <= g.f.now + WAL_IDLE_NS && wal_deadline(g.l) > g.f.now);
+    g.f.now += WAL_IDLE_NS;
     for (int i = 0; i < 5; i++) {
         rig_settle(&g);
-        g.f.now += LOG_IDLE_NS;
+        g.f.now += WAL_IDLE_NS;
     }
     assert_true(g.f.writes == writes + 1);
-    assert_true(log_deadline(g.l) == UINT64_MAX);
+    assert_true(wal_deadline(g.l) == UINT64_MAX);
 
-    const struct log_place *p = index_find(index_group(g.l, 1), 1);
+    const struct wal_location *p = index_find(index_group(g.l, 1), 1);
     fake_flip(&g.f, "log-000001", p->offset);
     rig_crash(&g, 0);
     assert_int_equal(rig_open(&g),
-                     LOG_E_CORRUPT); /* without the beat it would have been a torn write */
+                     WAL_E_CORRUPT); /* without the beat it would have been a torn write */
     assert_non_null(strstr(g.error, "log-000001"));
     rig_deinit(&g);
 }
@@ -751,14 +751,14 @@ TEST(an_opening_proves_what_it_replayed)
     RIG(g);
     rig_append_entry(&g, 1, 1, 1, "v");
     rig_settle(&g);
-    struct log_place place = *index_find(index_group(g.l, 1), 1);
+    struct wal_location place = *index_find(index_group(g.l, 1), 1);
     rig_crash(&g, 0);
     rig_start(&g);
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     fake_run(&g.f, UINT32_MAX, false);
     rig_crash(&g, 0);
     fake_flip(&g.f, "log-000001", place.offset);
-    assert_int_equal(rig_open(&g), LOG_E_CORRUPT);
+    assert_int_equal(rig_open(&g), WAL_E_CORRUPT);
     rig_deinit(&g);
 }
 
@@ -768,16 +768,16 @@ TEST(a_log_is_ended_with_writes_reads_and_files_under_way)
     rig_append_entry(&g, 1, 1, 1, "v");
     struct range range = {.next = 1};
     rig_settle(&g);
-    range.read = (struct log_read){
+    range.read = (struct wal_read){
         .group = 1, .position = 1, .last = 1, .bytes_max = 100, .done = range_done, .ctx = &range};
-    log_read(g.l, &range.read);
+    wal_read(g.l, &range.read);
     rig_append_entry(&g, 1, 2, 1, "w");
     g.l->spare_count = 0; /* forgets its spare, so that it makes another */
     uint32_t opened = g.f.opened;
-    log_turn(g.l);
+    wal_end_iteration(g.l);
     assert_int_equal(g.f.op_count, 3);
-    log_read(g.l, &range.read);
-    log_free(g.l);
+    wal_read(g.l, &range.read);
+    wal_free(g.l);
     g.l = NULL;
     fake_run(&g.f, UINT32_MAX, false);
     assert_int_equal(range.calls, 0);
@@ -808,8 +808,8 @@ TEST(a_log_is_printed_without_being_changed)
     rig_crash(&g, 0);
     uint8_t *before = mem_dup(fake_find(&g.f, "log-000001")->data, SEGMENT);
     struct lines dump = {0}, check = {0};
-    assert_int_equal(log_print(&g.f.io, true, take_line, &dump), 0);
-    assert_int_equal(log_print(&g.f.io, false, take_line, &check), 0);
+    assert_int_equal(wal_print(&g.f.io, true, take_line, &dump), 0);
+    assert_int_equal(wal_print(&g.f.io, false, take_line, &check), 0);
     assert_int_equal(dump.entries, 30);
     assert_int_equal(check.entries, 0);
     assert_string_equal(check.last, "sound");
@@ -833,7 +833,7 @@ TEST(a_segment_that_was_cut_short_is_damage_and_no_torn_tail)
         /* Behind the header; in the header, where the spare tells the size; and all of it. */
         static const uint64_t left[] = {5 * IO_BLOCK, 512, 0};
         fake_find(&g.f, "log-000001")->size = left[beyond];
-        assert_int_equal(rig_open(&g), LOG_E_CORRUPT);
+        assert_int_equal(rig_open(&g), WAL_E_CORRUPT);
         assert_non_null(strstr(g.error, "was cut short"));
         rig_deinit(&g);
     }

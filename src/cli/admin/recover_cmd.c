@@ -25,7 +25,7 @@ static const char usage[] =
 struct patient {
     struct host *host;
     struct engine *engine;
-    struct node_survivor *list;
+    struct node_surviving_replica *list;
     uint32_t count;
 };
 
@@ -43,7 +43,7 @@ static bool open_all(struct patient *p, const char *dir, char *error, size_t siz
     p->engine = engine_rocks_open(
         &(struct engine_rocks_options){.path = path, .cache_bytes = 32u << 20}, error, size);
     return p->engine &&
-           node_survivors(host_io(p->host), p->engine, &p->list, &p->count, error, size);
+           node_surviving_replicas(host_io(p->host), p->engine, &p->list, &p->count, error, size);
 }
 
 static void close_all(struct patient *p)
@@ -67,7 +67,7 @@ static void print_survivors(const struct patient *p)
     printf("%-6s %-12s %-9s %-16s %-14s %-12s %-20s%s\n", "group", "slots", "replicas", "ballot",
            "last position", "in the store", "written until", "recovered");
     for (uint32_t i = 0; i < p->count; i++) {
-        const struct node_survivor *s = &p->list[i];
+        const struct node_surviving_replica *s = &p->list[i];
         char slots[24], ballot[32];
         snprintf(slots, sizeof slots, "%u-%u", s->slot_lo, s->slot_hi - 1);
         snprintf(ballot, sizeof ballot, "%llu.%u",
@@ -81,7 +81,7 @@ static void print_survivors(const struct patient *p)
     }
 }
 
-static bool is_named(const struct node_survivor *s, int count, char **names)
+static bool is_named(const struct node_surviving_replica *s, int count, char **names)
 {
     char text[16];
     snprintf(text, sizeof text, "%u", s->group);
@@ -110,7 +110,7 @@ static int recover(struct patient *p, int count, char **names, bool yes)
     if (!yes && !asks_yes(groups)) return cli_fail("nothing was changed");
     for (uint32_t i = 0; i < p->count; i++) {
         if (!is_named(&p->list[i], count, names)) continue;
-        int error = node_recover(host_io(p->host), p->engine, &p->list[i], now_ms);
+        int error = node_unsafe_recover(host_io(p->host), p->engine, &p->list[i], now_ms);
         if (error) return cli_fail("group %u: %s", p->list[i].group, strerror(-error));
     }
     printf("%u groups are this node's alone now: start it\n", groups);

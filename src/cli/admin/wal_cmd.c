@@ -36,7 +36,7 @@ int cmd_log(int argc, char **argv)
     struct host *host = host_new(&(struct host_options){.data_dir = argv[2], .backend = HOST_EPOLL},
                                  error, sizeof error);
     if (!host) return cli_fail("%s", error);
-    int damage = log_print(host_io(host), dump, print_line, NULL);
+    int damage = wal_print(host_io(host), dump, print_line, NULL);
     host_free(host);
     return damage == 2 ? EXIT_FAILED : EXIT_DONE;
 }

@@ -83,10 +83,10 @@ static void count(struct dump_file *f, uint8_t type)
     static const uint8_t kind[] = {[RDB_STRING] = RDB_KIND_STRING,   [RDB_LIST] = RDB_KIND_LIST,
                                    [RDB_SET] = RDB_KIND_SET,         [RDB_ZSET] = RDB_KIND_ZSET,
                                    [RDB_STREAM_2] = RDB_KIND_STREAM, [RDB_HASH] = RDB_KIND_HASH,
-                                   [RDB_HASH_TIMES] = RDB_KIND_HASH};
+                                   [RDB_HASH_TTL] = RDB_KIND_HASH};
     if (type < sizeof kind) f->keys[kind[type]]++;
     f->total++;
-    if (type == RDB_HASH_TIMES) f->version = RDB_VERSION_TIMES;
+    if (type == RDB_HASH_TTL) f->version = RDB_VERSION_FIELD_TTL;
 }
 
 bool dump_file_key(struct dump_file *f, struct bytes key, int64_t expire_ms, struct bytes value)

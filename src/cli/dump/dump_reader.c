@@ -60,7 +60,7 @@ static bool tell(void *ctx, const struct rdb_command *c)
 {
     struct teller *t = ctx;
     size_t size = 0;
-    for (uint32_t i = 0; i < c->count; i++) size += c->word[i].size;
+    for (uint32_t i = 0; i < c->count; i++) size += c->arg[i].size;
     if (size > COMMAND_VALUE_MAX) {
         (void)snprintf(t->error, sizeof t->error,
                        "key '%.*s' has a value of %zu bytes; synod takes %u MiB",
@@ -74,7 +74,7 @@ static bool tell(void *ctx, const struct rdb_command *c)
     buf_varint(&t->out, c->at);
     buf_blob(&t->out, c->key);
     buf_varint(&t->out, c->count);
-    for (uint32_t i = 0; i < c->count; i++) buf_blob(&t->out, c->word[i]);
+    for (uint32_t i = 0; i < c->count; i++) buf_blob(&t->out, c->arg[i]);
     frame_end(t, from);
     if (t->out.size >= READ_BYTES) tell_all(t);
     return true;
@@ -82,7 +82,7 @@ static bool tell(void *ctx, const struct rdb_command *c)
 
 static void tell_end(struct teller *t, bool good)
 {
-    const struct rdb_left *left = &t->reading.left;
+    const struct rdb_skipped *left = &t->reading.skipped;
     const char *error = t->reading.error[0] ? t->reading.error : t->error;
     size_t from = frame_begin(t, good ? DUMP_DONE : DUMP_FAILED);
     if (good) {
@@ -110,7 +110,7 @@ static bool lock_in(struct teller *t)
 
 static _Noreturn void process(int fd, struct bytes file)
 {
-    struct teller t = {.fd = fd, .reading = {.take = tell, .ctx = &t}};
+    struct teller t = {.fd = fd, .reading = {.on_command = tell, .ctx = &t}};
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(3, (unsigned)fd - 1, 0);
     (void)close_range((unsigned)fd + 1, ~0u, 0);
@@ -203,11 +203,11 @@ static enum dump_event take_command(struct dump_reader *d, struct reader *r)
     c->database = reader_varint(r);
     c->at = reader_varint(r);
     c->key = reader_blob(r);
-    c->count = (uint32_t)reader_bounded(r, reader_left(r));
+    c->count = (uint32_t)reader_bounded(r, reader_remaining(r));
     buf_clear(&d->words);
-    c->word = (struct bytes *)buf_reserve(&d->words, (c->count + 1) * sizeof *c->word);
-    for (uint32_t i = 0; i < c->count; i++) c->word[i] = reader_blob(r);
-    if (r->bad || c->kind >= RDB_KINDS || (c->count && (c->count < 3 || !is_known(c->word[0]))))
+    c->arg = (struct bytes *)buf_reserve(&d->words, (c->count + 1) * sizeof *c->arg);
+    for (uint32_t i = 0; i < c->count; i++) c->arg[i] = reader_blob(r);
+    if (r->bad || c->kind >= RDB_KINDS || (c->count && (c->count < 3 || !is_known(c->arg[0]))))
         return failed(d, "the process that reads it says what no dump can");
     return DUMP_COMMAND;
 }
@@ -223,7 +223,7 @@ static enum dump_event take(struct dump_reader *d, struct reader *r)
         d->left.modules = reader_varint(r), d->left.meta = reader_varint(r);
         return DUMP_DONE;
     }
-    (void)snprintf(d->error, sizeof d->error, "%.*s", (int)reader_left(r), (const char *)r->at);
+    (void)snprintf(d->error, sizeof d->error, "%.*s", (int)reader_remaining(r), (const char *)r->at);
     for (char *c = d->error; *c; c++)
         if (*c < ' ' || *c > '~') *c = '?';
     return DUMP_FAILED;
@@ -235,7 +235,7 @@ enum dump_event dump_reader_next(struct dump_reader *d)
         struct reader r = reader_of(bytes_of(d->in.data + d->used, d->in.size - d->used));
         uint32_t size = reader_u32(&r);
         if (!r.bad && (size == 0 || size > FRAME_MAX)) return failed(d, "it is damaged");
-        if (!r.bad && reader_left(&r) >= size) {
+        if (!r.bad && reader_remaining(&r) >= size) {
             struct reader frame = reader_of(reader_take(&r, size));
             d->used += 4 + size;
             return take(d, &frame);

@@ -22,7 +22,7 @@ struct dump_reader {
     bool ended;
 
     struct rdb_command command;
-    struct rdb_left left;
+    struct rdb_skipped left;
     char error[RDB_ERROR_MAX];
 };
 

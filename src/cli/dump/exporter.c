@@ -101,14 +101,14 @@ static enum taken take_part(struct exporter *x, struct export_reader *r,
     r->from = next->integer;
     x->pen = r->from ? r : NULL;
     if (r->from) return TAKEN;
-    buf_drop_front(&r->large, r->large.size - reader_left(&large));
+    buf_drop_front(&r->large, r->large.size - reader_remaining(&large));
     return TAKEN;
 }
 
 /* [database, ...]. A node that does not know the question has database 0 alone. */
 static enum taken take_databases(struct export_reader *r, const struct client_reply *reply)
 {
-    bool old = reply->type == CLIENT_ERROR && bytes_begins(reply->text, "ERR unknown subcommand");
+    bool old = reply->type == CLIENT_ERROR && bytes_starts_with(reply->text, "ERR unknown subcommand");
     uint64_t dbs = old;
     if (!old && reply->type != CLIENT_ARRAY) return TAKEN_NOT;
     for (size_t i = 0; !old && i < reply->count; i++) {

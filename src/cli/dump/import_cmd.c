@@ -66,7 +66,7 @@ static void say_number(uint64_t count, const char *what)
 static void say_result(const struct import *m)
 {
     const struct importer_counts *c = importer_counts(m->importer);
-    const struct rdb_left *left = &m->dump.left;
+    const struct rdb_skipped *left = &m->dump.left;
     const char *before = ": ";
     printf("imported %llu keys in %.1f s", (unsigned long long)total_written(c),
            (double)(clock_ms() - m->began_ms) / 1000);
@@ -95,7 +95,7 @@ static void take(struct import *m)
     if (m->only || c->kind == RDB_KIND_FUNCTION) placed.database = 0;
     if (c->kind != RDB_KIND_FUNCTION && !wanted) {
         m->elsewhere += c->count == 0;
-    } else if (c->count && bytes_equal(c->word[0], BYTES("HPEXPIREAT")) && !m->keeps_times) {
+    } else if (c->count && bytes_equal(c->arg[0], BYTES("HPEXPIREAT")) && !m->keeps_times) {
         m->times++;
     } else {
         importer_take(m->importer, &placed);

@@ -215,9 +215,9 @@ void importer_take(struct importer *i, const struct rdb_command *c)
     struct key *k = i->taking;
     if (!k) return;
     if (c->count && c->kind == RDB_KIND_FUNCTION && i->replace) {
-        put_command(i, (struct bytes[]){c->word[0], c->word[1], BYTES("REPLACE"), c->word[2]}, 4);
+        put_command(i, (struct bytes[]){c->arg[0], c->arg[1], BYTES("REPLACE"), c->arg[2]}, 4);
     } else if (c->count) {
-        put_command(i, c->word, c->count);
+        put_command(i, c->arg, c->count);
     }
     if (!c->count || i->command_count >= STEP_COMMANDS || i->commands.size >= STEP_BYTES)
         step_end(i);

@@ -62,7 +62,7 @@ static bool plant(struct bugs *b, const char *text)
     } faults[] = {
         {"assert:", fault_assert}, {"segfault:", fault_segfault}, {"overflow:", fault_overflow}};
     for (size_t i = 0; i < sizeof faults / sizeof *faults; i++) {
-        if (!bytes_begins(bytes_str(text), faults[i].prefix)) continue;
+        if (!bytes_starts_with(bytes_str(text), faults[i].prefix)) continue;
         b->faulty = command_named(text + strlen(faults[i].prefix));
         b->fault = faults[i].fault;
         b->containment.planted_fault = planted_fault;

@@ -119,7 +119,7 @@ static int tls_settle(struct server_options *o, const char *command, struct tls_
     o->tls.cluster = said.cluster;
     o->tls.client_certs = (enum host_certs)said.certs;
     o->tls.certs_name_users = said.names;
-    o->tls.clients_choose = !said.prefers;
+    o->tls.prefer_client_ciphers = !said.prefers;
     return EXIT_DONE;
 }
 

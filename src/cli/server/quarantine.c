@@ -63,11 +63,11 @@ static int set_aside(const char *dir, const char *name)
 bool aside_past(struct io *io, const char *dir, log_line_fn *log, char *error, size_t error_size)
 {
     char name[64], line[1024];
-    uint64_t disk = node_past_disk(io);
+    uint64_t disk = node_rolled_back_disk_id(io);
     if (!disk) return true;
     snprintf(name, sizeof name, ASIDE "%016llx", (unsigned long long)disk);
     int failed = set_aside(dir, name);
-    if (!failed) failed = node_join_anew(io);
+    if (!failed) failed = node_reset_for_rejoin(io);
     if (failed) {
         snprintf(error, error_size, "cannot set the old data aside as %s/%s: %s", dir, name,
                  strerror(-failed));

@@ -210,7 +210,7 @@ static uint64_t server_turn(void *ctx, uint64_t now)
     struct server *s = ctx;
     if (reopen_asked) log_reopen(s), guard_reopen(&s->guard);
     if ((stop_asked || node_wants_stop(s->node)) && node_stop(s->node)) host_stop(s->host);
-    uint64_t deadline = s->inner.turn(s->inner.ctx, now);
+    uint64_t deadline = s->inner.end_iteration(s->inner.ctx, now);
     guard_turn(&s->guard, s->node);
     return deadline;
 }
@@ -253,7 +253,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                               /* a flush, the expiry prefetch, and clients' reads */
                                               .pool_threads = 3,
                                               /* two for reading outputs, and the store */
-                                              .batch_threads = job_slots() + NODE_JOB_TURNS + 2,
+                                              .batch_threads = job_slots() + NODE_JOB_EXTRA_SLOTS + 2,
                                               .log = log_line,
                                               .fault = o->fault},
                        error, error_size);
@@ -265,7 +265,7 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = path,
                                                                  .cache_bytes = cache_of(memory),
                                                                  .reclaim_pause_ms = 2000,
-                                                                 .ended = fatal},
+                                                                 .fatal = fatal},
                                   error, error_size);
     if (!s->engine) return false;
     found_list(o, s->found, sizeof s->found);
@@ -273,18 +273,18 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     struct node_config config = {.listen = o->listen,
                                  .peer = o->peer,
                                  .password = o->password,
-                                 .clients_stay = o->clients_stay,
-                                 .hold_level = o->hold_level,
+                                 .no_client_handoff = o->clients_stay,
+                                 .hold_cluster_version = o->hold_level,
                                  .protected_mode = o->protected_mode,
                                  .scripting_disabled = o->scripting_disabled,
                                  .http = o->http,
                                  .zone = o->zone,
                                  .join = *o->join ? o->join : NULL,
                                  .witness = o->witness,
-                                 .restored = o->restored,
+                                 .restored_from_backup = o->restored,
                                  .capacity = o->capacity,
-                                 .grace_ms = o->grace_s * 1000,
-                                 .found = o->found_count ? s->found : NULL,
+                                 .dead_node_timeout_ms = o->grace_s * 1000,
+                                 .initial_cluster = o->found_count ? s->found : NULL,
                                  .groups = o->groups,
                                  .replicas = o->replicas,
                                  .read_mode = o->read_mode == SERVER_READ_QUORUM ? NODE_READ_QUORUM
@@ -301,10 +301,10 @@ static bool server_open(struct server *s, const struct server_options *o, char *
                                  .backend_name = host_backend_name(s->host),
                                  .log_line = log_line,
                                  .fatal = fatal,
-                                 .again = again,
-                                 .log_segment_bytes = o->log_segment,
+                                 .restart = again,
+                                 .wal_segment_bytes = o->log_segment,
                                  .budget_bytes = memory,
-                                 .resident = resident};
+                                 .resident_bytes = resident};
     if (!guard_open(&s->guard, s->host, &config, error, error_size)) return false;
     s->node = node_new(host_io(s->host), &config, error, error_size);
     return s->node != NULL;

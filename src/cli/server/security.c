@@ -75,7 +75,7 @@ static void audit_write(struct guard *g)
 {
     if (g->audit_fails) (void)write_all(g->audit_file, BYTES("\n")); /* behind a part of a line */
     bool fails = write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
-    if (fails) g->said.audit_lost += g->audit_lines.size;
+    if (fails) g->said.audit_lost_bytes += g->audit_lines.size;
     if (fails != g->audit_fails)
         g->log(NULL, fails ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
                fails ? "the audit cannot be written: its lines are lost"
@@ -104,8 +104,8 @@ static const char *tls_change(struct host_tls *t, char *const *to)
     while (to[CERTS] && strcasecmp(to[CERTS], server_certs_words[t->client_certs]) != 0)
         if (t->client_certs++ == HOST_CERTS_OPTIONAL)
             return "tls-auth-clients is yes, no or optional";
-    if (to[PREFERS]) t->clients_choose = strcasecmp(to[PREFERS], "yes") != 0;
-    if (to[PREFERS] && t->clients_choose && strcasecmp(to[PREFERS], "no") != 0)
+    if (to[PREFERS]) t->prefer_client_ciphers = strcasecmp(to[PREFERS], "yes") != 0;
+    if (to[PREFERS] && t->prefer_client_ciphers && strcasecmp(to[PREFERS], "no") != 0)
         return "tls-prefer-server-ciphers is yes or no";
     if ((t->cluster || t->client_certs) && !t->ca_file)
         return "to judge others' certificates it needs tls-ca-cert-file";
@@ -118,7 +118,7 @@ static bool tls_load(struct guard *g, char *const *changes, char *error, size_t 
     struct host_tls t = g->options->tls;
     const char *wrong = t.cert_file ? tls_change(&t, changes) : "this node was started without TLS";
     if (wrong) snprintf(error, error_size, "%s", wrong);
-    return !wrong && host_tls(g->host, &t, &g->said.certificate_ends_s, error, error_size);
+    return !wrong && host_configure_tls(g->host, &t, &g->said.certificate_expiry_s, error, error_size);
 }
 
 static const char *tls_get(void *ctx, size_t i)
@@ -127,7 +127,7 @@ static const char *tls_get(void *ctx, size_t i)
     struct host_tls t = g->options->tls;
     (void)tls_change(&t, g->tls);
     if (i == CERTS) return server_certs_words[t.client_certs];
-    if (i == PREFERS) return t.clients_choose ? "no" : "yes";
+    if (i == PREFERS) return t.prefer_client_ciphers ? "no" : "yes";
     return i != PASSWORD && *tls_text(&t, i) ? *tls_text(&t, i) : "";
 }
 
@@ -249,7 +249,7 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *er
     c->ctx = g;
     c->settings = &tls_settings;
     c->secret = buf_bytes(&g->secret), c->other_secret = buf_bytes(&g->other_secret);
-    c->rescue = rescue_make(g);
+    c->rescue_password = rescue_make(g);
     c->users_file = o->users_file ? users_file : NULL;
     c->audit = o->audit_file ? audit_line : NULL;
     c->bind_peer = g->bind_peer;
@@ -260,7 +260,7 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *er
         snprintf(g->bind_tls, sizeof g->bind_tls, HOST_TLS "%.*s:%d", (int)(port - o->bind_listen),
                  o->bind_listen, (int)o->tls_port);
         c->bind_tls = g->bind_tls;
-        c->tls_shift = (int)o->tls_port - atoi(port + 1);
+        c->tls_port_offset = (int)o->tls_port - atoi(port + 1);
     }
     return !o->tls.cert_file || tls_load(g, g->tls, error, error_size);
 }
@@ -270,7 +270,7 @@ bool guard_open(struct guard *g, struct host *h, struct node_config *c, char *er
 static void warn_of_end(struct guard *g)
 {
     char line[128];
-    int64_t now = time(NULL), days = (g->said.certificate_ends_s - now) / DAY_S;
+    int64_t now = time(NULL), days = (g->said.certificate_expiry_s - now) / DAY_S;
     if (days >= 30 || now < g->warned_s + DAY_S) return;
     g->warned_s = now;
     snprintf(line, sizeof line,
@@ -282,8 +282,8 @@ static void warn_of_end(struct guard *g)
 void guard_turn(struct guard *g, struct node *n)
 {
     if (g->audit_lines.size) audit_write(g);
-    if (g->said.certificate_ends_s) warn_of_end(g);
-    *node_outside(n) = g->said;
+    if (g->said.certificate_expiry_s) warn_of_end(g);
+    *node_host_info(n) = g->said;
 }
 
 void guard_reopen(struct guard *g)

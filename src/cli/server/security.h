@@ -19,7 +19,7 @@ struct guard {
     char *tls[NODE_SETTINGS_MAX]; /* what CONFIG SET has changed, by tls_settings; else NULL */
     int audit_file;
     bool audit_fails;
-    struct node_outside said;
+    struct node_host_info said;
     int64_t warned_s;
 };
 

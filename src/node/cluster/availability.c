@@ -23,7 +23,7 @@ static unsigned long long ms_since(const struct node *n, uint64_t at)
 
 /* ---- statements of peers ---- */
 
-void availability_note(struct peer *p, uint32_t group, bool leads)
+void availability_record(struct peer *p, uint32_t group, bool leads)
 {
     if (group >= NODE_GROUPS_MAX) return;
     uint64_t *word = &p->watch.leads[group / 64], bit = 1ull << group % 64;
@@ -43,7 +43,7 @@ static bool serves(const struct group *g, uint16_t node)
 {
     if (node == g->node->identity.node) return group_serves(g);
     const struct peer *p = g->node->peers[node];
-    return p && (p->watch.leads[g->id / 64] >> g->id % 64 & 1) && ring_node_heard(g->node, node);
+    return p && (p->watch.leads[g->id / 64] >> g->id % 64 & 1) && node_is_reachable(g->node, node);
 }
 
 uint16_t availability_serving_node(const struct group *g)
@@ -51,7 +51,7 @@ uint16_t availability_serving_node(const struct group *g)
     /* While an old leader's retraction is still on its way, Paxos here may know the newer one. */
     uint16_t likely = group_leader_node(g);
     if (likely && serves(g, likely)) return likely;
-    for (uint16_t node = 1; node <= g->node->node_max; node++)
+    for (uint16_t node = 1; node <= g->node->node_id_max; node++)
         if (serves(g, node)) return node;
     return 0;
 }
@@ -60,7 +60,7 @@ uint16_t availability_leader(const struct group *g)
 {
     const struct group_availability *a = &g->availability;
     uint16_t leader = availability_serving_node(g);
-    if (leader || !a->leader || !ring_node_heard(g->node, a->leader)) return leader;
+    if (leader || !a->leader || !node_is_reachable(g->node, a->leader)) return leader;
     return !a->lost_at || g->node->now < a->lost_at + HANDOVER_GRACE ? a->leader : 0;
 }
 
@@ -108,7 +108,7 @@ static uint64_t check_outage(struct group *g)
         size_t at = strlen(missing);
         if (m->role == PAXOS_LEARNER) continue;
         voters++;
-        if (ring_node_heard(n, m->node))
+        if (node_is_reachable(n, m->node))
             reachable++;
         else
             snprintf(missing + at, sizeof missing - at, at ? ",%u" : "%u", m->node);
@@ -157,7 +157,7 @@ static uint64_t scan_group(struct group *g)
 
 /* ---- peers ---- */
 
-static const char *why_unreachable(const struct peer *p)
+static const char *unreachable_reason(const struct peer *p)
 {
     if (p->out_ready) return "it sends no heartbeats";
     if (p->watch.error > 0) return strerror(p->watch.error);
@@ -170,10 +170,10 @@ static void log_peer_lost(struct peer *p)
     uint32_t led = 0;
     for (uint32_t i = 0; i < n->group_count; i++)
         led += n->group[i]->availability.leader == p->id && !n->group[i]->availability.unavailable;
-    node_log(n, p->report.stops ? LOG_LEVEL_INFO : LOG_LEVEL_WARN,
+    node_log(n, p->report.stopping ? LOG_LEVEL_INFO : LOG_LEVEL_WARN,
              "node %u at %s is unreachable: %s; its last message came %llu ms ago, and it led %u "
              "groups",
-             p->id, p->address, p->report.stops ? "it was shut down" : why_unreachable(p),
+             p->id, p->address, p->report.stopping ? "it was shut down" : unreachable_reason(p),
              ms_since(n, p->watch.lost_at), led);
 }
 
@@ -181,12 +181,12 @@ static void watch_peer(struct peer *p)
 {
     struct node *n = p->node;
     struct peer_watch *w = &p->watch;
-    bool reachable = ring_node_heard(n, p->id);
+    bool reachable = node_is_reachable(n, p->id);
     if (reachable == w->reachable) return;
     w->reachable = reachable;
     n->availability.changed = true;
     if (!reachable) {
-        w->lost_at = p->heard_at;
+        w->lost_at = p->last_received_at;
         log_peer_lost(p);
         return;
     }
@@ -200,35 +200,35 @@ static void watch_peer(struct peer *p)
 
 /* Logs the peers that have not answered since this node started: once, or repeatedly while they
  * keep a new cluster from starting. */
-static void log_awaited_peers(struct node *n)
+static void log_missing_peers(struct node *n)
 {
-    bool founding = n->identity.node_count && !n->ring.epoch;
+    bool bootstrapping = n->identity.node_count && !n->ring.epoch;
     struct availability *a = &n->availability;
     if (a->remind_at == UINT64_MAX || !node_due(n, n->started_at + CONNECT_WAIT) ||
         !node_due(n, a->remind_at))
         return;
-    a->remind_at = founding ? n->now + REMIND_EVERY : UINT64_MAX;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+    a->remind_at = bootstrapping ? n->now + REMIND_EVERY : UINT64_MAX;
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         const struct peer *p = n->peers[i];
-        if (!p || p->out_ready || p->watch.lost_at || ring_heir(n, i)) continue;
+        if (!p || p->out_ready || p->watch.lost_at || node_replacement(n, i)) continue;
         node_log(n, LOG_LEVEL_WARN, "waiting for node %u at %s: %s%s", i, p->address,
-                 why_unreachable(p),
-                 founding ? "; a new cluster needs every node of --found once" : "");
+                 unreachable_reason(p),
+                 bootstrapping ? "; a new cluster needs every node of --found once" : "");
     }
 }
 
 void availability_tick(struct node *n)
 {
     struct availability *a = &n->availability;
-    log_awaited_peers(n);
-    if (!n->taking_part) return;
+    log_missing_peers(n);
+    if (!n->active) return;
     if (a->ticked_at && n->now - a->ticked_at > STALL)
         node_log(n, LOG_LEVEL_WARN,
                  "the event loop did not run for up to %llu ms (the process was paused or "
                  "blocked), so peers may appear unreachable for a moment",
                  ms_since(n, a->ticked_at));
     a->ticked_at = n->now;
-    for (uint16_t i = 1; i <= n->node_max; i++)
+    for (uint16_t i = 1; i <= n->node_id_max; i++)
         if (n->peers[i]) watch_peer(n->peers[i]);
     bool changed = a->changed || a->leader_epoch != n->leader_epoch;
     uint64_t pause = TICK * (n->group_count / 1024); /* a scan of many groups takes time */
@@ -242,5 +242,5 @@ void availability_tick(struct node *n)
         uint64_t again = scan_group(n->group[i]);
         if (again < a->scan_at) a->scan_at = again;
     }
-    if (a->scan_at != UINT64_MAX) node_look_at(n, a->scan_at);
+    if (a->scan_at != UINT64_MAX) node_schedule_tick(n, a->scan_at);
 }

@@ -14,15 +14,15 @@ static int address_compare(const void *a, const void *b)
 }
 
 /* The founding list, sorted, so that each node numbers all alike. */
-static bool found_parse(const char *list, struct identity *id, char *error, size_t error_size)
+static bool parse_initial_cluster(const char *list, struct identity *id, char *error, size_t error_size)
 {
     const char *at = list;
     while (*at) {
         size_t size = strcspn(at, ",");
-        if (size == 0 || size >= sizeof id->address[0] || id->node_count == NODE_FOUND_MAX) {
+        if (size == 0 || size >= sizeof id->address[0] || id->node_count == NODE_INITIAL_NODES_MAX) {
             snprintf(error, error_size,
                      "--found must be 1 to %d addresses HOST:PORT separated by commas, got '%s'",
-                     NODE_FOUND_MAX, list);
+                     NODE_INITIAL_NODES_MAX, list);
             return false;
         }
         memcpy(id->address[++id->node_count], at, size);
@@ -45,7 +45,7 @@ static uint64_t cluster_id(const struct identity *id)
     return h;
 }
 
-static bool identity_found(struct node *n, char *error, size_t error_size)
+static bool identity_create_bootstrap(struct node *n, char *error, size_t error_size)
 {
     struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
@@ -54,7 +54,7 @@ static bool identity_found(struct node *n, char *error, size_t error_size)
         snprintf(error, error_size, "--witness goes with --join: founding nodes hold data");
         return false;
     }
-    if (!found_parse(c->found ? c->found : c->peer, id, error, error_size)) return false;
+    if (!parse_initial_cluster(c->initial_cluster ? c->initial_cluster : c->peer, id, error, error_size)) return false;
     for (int i = 1; i <= id->node_count; i++)
         if (strcmp(id->address[i], c->peer) == 0) id->node = (uint16_t)i;
     if (!id->node) {
@@ -74,14 +74,14 @@ static bool identity_found(struct node *n, char *error, size_t error_size)
     id->cluster = cluster_id(id);
     id->disk = io_random(n->io) | 1;
     id->disks[id->node] = id->disk;
-    id->founded = id->node_count == 1;
+    id->bootstrapped = id->node_count == 1;
     return true;
 }
 
 /* A node that is to join has a disk, and gets the rest from the cluster (join.c). */
-static bool identity_join(struct node *n, char *error, size_t error_size)
+static bool identity_create_joining(struct node *n, char *error, size_t error_size)
 {
-    if (n->config.found || n->config.groups || n->config.replicas) {
+    if (n->config.initial_cluster || n->config.groups || n->config.replicas) {
         snprintf(
             error, error_size,
             "--join goes with neither --found nor --groups nor --replicas: the cluster has them");
@@ -91,7 +91,7 @@ static bool identity_join(struct node *n, char *error, size_t error_size)
     return true;
 }
 
-static bool identity_agrees(struct node *n, char *error, size_t error_size)
+static bool identity_matches_config(struct node *n, char *error, size_t error_size)
 {
     struct identity given = {0}, *id = &n->identity;
     const struct node_config *c = &n->config;
@@ -102,18 +102,18 @@ static bool identity_agrees(struct node *n, char *error, size_t error_size)
         return false;
     }
     if (!id->node_count) { /* it joined; where it listens is in the map, and may change */
-        if (!c->found) return true;
+        if (!c->initial_cluster) return true;
         /* The place of one that founded: it is started as that one was. */
-        if (!found_parse(c->found, &given, error, error_size)) return false;
+        if (!parse_initial_cluster(c->initial_cluster, &given, error, error_size)) return false;
         if (id->join[0] && (!id->cluster || cluster_id(&given) == id->cluster)) return true;
         snprintf(
             error, error_size,
             "this data directory joined a cluster; leave --found out or use another directory");
         return false;
     }
-    if (c->found && !found_parse(c->found, &given, error, error_size)) return false;
+    if (c->initial_cluster && !parse_initial_cluster(c->initial_cluster, &given, error, error_size)) return false;
     /* Once it is founded the map says where nodes are, and they do: they may have moved since. */
-    if (c->found && !id->founded && cluster_id(&given) != id->cluster) {
+    if (c->initial_cluster && !id->bootstrapped && cluster_id(&given) != id->cluster) {
         snprintf(error, error_size,
                  "--found differs from the list this data directory was founded with; leave it out "
                  "or use another directory");
@@ -126,7 +126,7 @@ static bool identity_agrees(struct node *n, char *error, size_t error_size)
                  id->groups, id->replicas);
         return false;
     }
-    if (id->node_count > 1 && !id->founded && strcmp(id->address[id->node], c->peer) != 0) {
+    if (id->node_count > 1 && !id->bootstrapped && strcmp(id->address[id->node], c->peer) != 0) {
         snprintf(error, error_size,
                  "this data directory belongs to node %u with peer address %s, not %s; start it "
                  "with --peer %s",
@@ -138,18 +138,18 @@ static bool identity_agrees(struct node *n, char *error, size_t error_size)
 
 /* Nothing that another node, or a client, was ever told depends on an identity under which no log
  * was begun; everything does on one under which a log was. */
-static bool identity_has_its_log(struct node *n, enum identity_result *result, int logs,
+static bool identity_matches_wal(struct node *n, enum identity_result *result, int wal_files,
                                  char *error, size_t error_size)
 {
-    if (*result == IDENTITY_E_DAMAGED && !logs)
+    if (*result == IDENTITY_E_DAMAGED && !wal_files)
         *result = IDENTITY_NONE; /* the very first save was cut short */
-    if (*result == IDENTITY_NONE && logs) {
+    if (*result == IDENTITY_NONE && wal_files) {
         snprintf(error, error_size,
                  "the data directory has a log but no identity file; bring the file back, or use "
                  "another directory");
         return false;
     }
-    if (*result == IDENTITY_FOUND && !logs && n->identity.founded && n->identity.node_count != 1) {
+    if (*result == IDENTITY_FOUND && !wal_files && n->identity.bootstrapped && n->identity.node_count != 1) {
         snprintf(error, error_size,
                  "the log is missing in a data directory that took part in a cluster; bring it "
                  "back, or rebuild the node from its peers");
@@ -166,10 +166,10 @@ static void count_file(void *ctx, const char *name)
 
 bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
 {
-    int logs = 0;
+    int wal_files = 0;
     enum identity_result result = identity_load(n->io, &n->identity);
-    (void)io_file_list(n->io, "log-", count_file, &logs);
-    if (result != IDENTITY_E_IO && !identity_has_its_log(n, &result, logs, error, error_size))
+    (void)io_file_list(n->io, "log-", count_file, &wal_files);
+    if (result != IDENTITY_E_IO && !identity_matches_wal(n, &result, wal_files, error, error_size))
         return false;
     *fresh = result == IDENTITY_NONE;
     switch (result) {
@@ -184,28 +184,28 @@ bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size)
                  "with an empty data directory under a new id");
         return false;
     case IDENTITY_NONE:
-        if (n->config.join ? !identity_join(n, error, error_size)
-                           : !identity_found(n, error, error_size))
+        if (n->config.join ? !identity_create_joining(n, error, error_size)
+                           : !identity_create_bootstrap(n, error, error_size))
             return false;
         n->identity.incarnation = n->config.age.counters;
-        if (!n->config.join && !n->config.found)
+        if (!n->config.join && !n->config.initial_cluster)
             node_log(n, LOG_LEVEL_INFO,
                      "founding a new cluster of one node, because the data directory is empty and "
                      "neither --found nor --join was given");
         break;
     case IDENTITY_FOUND:
-        if (!identity_agrees(n, error, error_size)) return false;
-        if (n->config.restored) identity_forget(&n->identity);
+        if (!identity_matches_config(n, error, error_size)) return false;
+        if (n->config.restored_from_backup) identity_forget_peers(&n->identity);
         break;
     }
-    identity_live(&n->identity, io_random(n->io));
+    identity_new_incarnation(&n->identity, io_random(n->io));
     int saved = identity_save(n->io, &n->identity);
     if (saved) snprintf(error, error_size, "cannot write the identity file: %s", strerror(-saved));
     return saved == 0;
 }
 
 /* The map that every founding node knows without asking: epoch 0. */
-void ring_found(struct node *n)
+void ring_bootstrap(struct node *n)
 {
     const struct identity *id = &n->identity;
     uint32_t replicas = id->replicas < id->node_count || id->node_count > 2 ? id->replicas : 3;
@@ -213,16 +213,16 @@ void ring_found(struct node *n)
                                      .replicas = replicas,
                                      .next_group = id->groups,
                                      .next_node = (uint16_t)(id->node_count + 1),
-                                     .grace_ms = n->config.grace_ms,
+                                     .dead_node_timeout_ms = n->config.dead_node_timeout_ms,
                                      .moves_max = 4};
-    n->ring_there = true;
+    n->ring_known = true;
     for (uint16_t i = 1; i <= id->node_count; i++) {
         struct ring_node *row = &n->ring_node[i];
         *row = (struct ring_node){.id = i, .state = RING_NODE_SERVING, .capacity = 100};
         memcpy(row->peer, id->address[i], sizeof row->peer);
     }
     for (uint32_t i = 0; i < id->groups; i++) {
-        struct group *g = group_at(n, i);
+        struct group *g = group_get_or_create(n, i);
         struct ring_group *row = &g->row;
         *row =
             (struct ring_group){.id = i,
@@ -242,7 +242,7 @@ void ring_found(struct node *n)
     }
 }
 
-static void run_id_make(struct node *n)
+static void run_id_init(struct node *n)
 {
     for (int i = 0; i < 40; i++)
         n->run_id[i] =
@@ -250,9 +250,9 @@ static void run_id_make(struct node *n)
                                15];
 }
 
-void node_take_part(struct node *n)
+void node_start_participating(struct node *n)
 {
-    ASSERT(!n->taking_part && n->identity.founded);
+    ASSERT(!n->active && n->identity.bootstrapped);
     /* A node that never promised anything to anybody need not wait for promises it may have
      * forgotten. */
     uint64_t start = n->config.age.counters;
@@ -260,16 +260,16 @@ void node_take_part(struct node *n)
     lease_init(&n->leases, n->identity.node, n->identity.incarnation, n->config.lease_ms * MS,
                n->config.drift_ppm, io_now(n->io), fresh);
     for (int i = 0; i < LEASE_NODES_MAX; i++)
-        n->leases.peer[i].seq = n->leases.peer[i].lost = (uint32_t)start;
-    n->taking_part = true;
+        n->leases.peer[i].seq = n->leases.peer[i].groups_taken = (uint32_t)start;
+    n->active = true;
     for (uint32_t i = 0; i < n->group_count && !n->dead; i++) group_start(n->group[i]);
 }
 
-void node_identified(struct node *n)
+void node_on_id_assigned(struct node *n)
 {
-    run_id_make(n);
+    run_id_init(n);
     peers_start(n);
-    if (n->config.join && n->identity.node_count == 1 && !ring_is_cluster(n))
+    if (n->config.join && n->identity.node_count == 1 && !node_has_peers(n))
         node_log(n, LOG_LEVEL_WARN,
                  "--join is ignored because this data directory founded a cluster of one node; to "
                  "join through %s, use an empty directory",

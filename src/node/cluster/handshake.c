@@ -3,75 +3,75 @@
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 
-#define VISITORS_MAX 256 /* then the one who came first goes: a node needs two round trips */
+#define PENDING_CONNS_MAX 256 /* then the one who came first goes: a node needs two round trips */
 #define WARN_EVERY   (10000 * MS)
 
-struct visitor {
+struct pending_conn {
     struct list link; /* node->door.visitors */
     struct io_conn *conn;
-    struct proof proof;
+    struct peer_auth auth;
 };
 
-void door_prove(struct node *n, struct io_conn *c, struct proof *p, bool dials)
+void handshake_begin_auth(struct node *n, struct io_conn *c, struct peer_auth *auth, bool outgoing)
 {
-    uint64_t fresh[4] = {n->identity.disk, n->identity.lives.id[0], n->now, ++n->door.proofs};
-    proof_begin(p, n->config.secret, dials, fresh, io_conn_out(c));
-    if (!dials) p->other = n->config.other_secret;
+    uint64_t nonce_seed[4] = {n->identity.disk, n->identity.history.id[0], n->now, ++n->handshake.challenges};
+    peer_auth_begin(auth, n->config.secret, outgoing, nonce_seed, io_conn_out(c));
+    if (!outgoing) auth->other_secret = n->config.other_secret;
 }
 
-static struct visitor *visitor_of(const struct node *n, const struct io_conn *c)
+static struct pending_conn *pending_conn_of(const struct node *n, const struct io_conn *c)
 {
-    for (struct list *l = n->door.visitors.prev; l != &n->door.visitors; l = l->prev)
-        if (LIST_OF(l, struct visitor, link)->conn == c) return LIST_OF(l, struct visitor, link);
+    for (struct list *l = n->handshake.pending.prev; l != &n->handshake.pending; l = l->prev)
+        if (LIST_OF(l, struct pending_conn, link)->conn == c) return LIST_OF(l, struct pending_conn, link);
     return NULL;
 }
 
-void door_left(struct node *n, const struct io_conn *c)
+void handshake_remove(struct node *n, const struct io_conn *c)
 {
-    struct visitor *v = visitor_of(n, c);
+    struct pending_conn *v = pending_conn_of(n, c);
     if (!v) return;
     list_remove(&v->link);
-    n->door.count--;
+    n->handshake.count--;
     mem_free(v);
 }
 
-static void send_first_away(struct node *n)
+static void close_oldest(struct node *n)
 {
-    struct io_conn *c = LIST_OF(n->door.visitors.next, struct visitor, link)->conn;
-    door_left(n, c);
+    struct io_conn *c = LIST_OF(n->handshake.pending.next, struct pending_conn, link)->conn;
+    handshake_remove(n, c);
     join_conn_lost(n, c);
     io_conn_close(c, false);
 }
 
-void door_came(struct node *n, struct io_conn *c)
+void handshake_accept(struct node *n, struct io_conn *c)
 {
-    if (n->door.count == VISITORS_MAX) send_first_away(n);
-    struct visitor *v = mem_zalloc(sizeof *v);
+    if (n->handshake.count == PENDING_CONNS_MAX) close_oldest(n);
+    struct pending_conn *v = mem_zalloc(sizeof *v);
     v->conn = c;
-    door_prove(n, c, &v->proof, false);
-    list_push(&n->door.visitors, &v->link);
-    n->door.count++;
+    handshake_begin_auth(n, c, &v->auth, false);
+    list_push(&n->handshake.pending, &v->link);
+    n->handshake.count++;
 }
 
-struct proof *door_proof(const struct node *n, const struct io_conn *c)
+struct peer_auth *handshake_auth_of(const struct node *n, const struct io_conn *c)
 {
-    return &visitor_of(n, c)->proof;
+    return &pending_conn_of(n, c)->auth;
 }
 
-bool door_may_warn(struct node *n)
+bool handshake_may_warn(struct node *n)
 {
-    if (n->now < n->door.warn_at) return false;
-    n->door.warn_at = n->now + WARN_EVERY;
+    if (n->now < n->handshake.warn_at) return false;
+    n->handshake.warn_at = n->now + WARN_EVERY;
     return true;
 }
 
-void door_refuse(struct node *n, struct io_conn *c)
+void handshake_reject(struct node *n, struct io_conn *c)
 {
-    wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_SECRET);
-    if (door_may_warn(n)) node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET, c->peer);
+    wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_SECRET_MISMATCH);
+    if (handshake_may_warn(n)) node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET_MISMATCH, c->peer);
 }
 
-void door_free(struct node *n)
+void handshake_free(struct node *n)
 {
-    while (n->door.count) send_first_away(n);
+    while (n->handshake.count) close_oldest(n);
 }

@@ -17,30 +17,30 @@
 
 #include <stdlib.h>
 
-#define SPREAD_EVERY    (250 * MS) /* at most so many leaderships are given back in that time */
-#define SPREAD_AT_ONCE  8
-#define SPREAD_PATIENCE (1000 * MS) /* after a node came up, or a leadership began */
-#define LOOK_EVERY      (1000 * MS)
-#define SLOW_TIMES      10           /* as slow as the median of the others */
-#define SLOW_AT_US      4000         /* and no faster than this */
+#define REBALANCE_EVERY    (250 * MS) /* at most so many leaderships are given back in that time */
+#define REBALANCE_GROUPS_MAX  8
+#define REBALANCE_DELAY (1000 * MS) /* after a node came up, or a leadership began */
+#define MEASURE_EVERY      (1000 * MS)
+#define SLOW_FACTOR      10           /* as slow as the median of the others */
+#define SLOW_WRITE_US_MIN      4000         /* and no faster than this */
 #define SLOW_AFTER      (4000 * MS)  /* of slowness */
-#define WELL_AFTER      (60000 * MS) /* of being well */
-#define CUT_AFTER       (1500 * MS)  /* of a death some hear a second later than others */
-#define HEARS_AFTER     (3000 * MS)
+#define SLOW_CLEARS_AFTER      (60000 * MS) /* of being well */
+#define PARTITIONED_AFTER       (1500 * MS)  /* of a death some hear a second later than others */
+#define PARTITIONED_CLEARS_AFTER     (3000 * MS)
 #define FULL_AFTER      (500 * MS)
-#define ROOM_AFTER      (10000 * MS)
+#define FULL_CLEARS_AFTER      (10000 * MS)
 #define CLOCK_AFTER     (5000 * MS)
-#define GIVE_EVERY      (100 * MS)
+#define CHECK_EVERY      (100 * MS)
 
 /* How long a write of the log took, on average, since the last look; one under way counts as it is.
  */
-static uint64_t write_us(struct node *n)
+static uint64_t sample_write_us(struct node *n)
 {
     struct health *h = &n->health;
-    struct log_stats s;
-    log_stats(n->log, &s);
+    struct wal_stats s;
+    wal_stats(n->wal, &s);
     uint64_t writes = s.writes - h->writes, ns = s.write_ns_total - h->write_ns;
-    uint64_t us = writes ? ns / writes / 1000 : 0, age_us = log_write_age(n->log, n->now) / 1000;
+    uint64_t us = writes ? ns / writes / 1000 : 0, age_us = wal_write_age(n->wal, n->now) / 1000;
     h->writes = s.writes;
     h->write_ns = s.write_ns_total;
     return us > age_us ? us : age_us;
@@ -50,7 +50,7 @@ static uint64_t median_of_others(const struct node *n)
 {
     uint64_t v[NODE_NODES_MAX];
     uint32_t count = 0;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         const struct peer *p = n->peers[i];
         if (!p || !p->out_ready || !p->report.write_us) continue;
         uint32_t at = count++;
@@ -61,23 +61,23 @@ static uint64_t median_of_others(const struct node *n)
 }
 
 /* True: it begins, or is over. */
-static bool ailment_look(struct ailment *a, bool bad, uint64_t now, uint64_t after, uint64_t well)
+static bool condition_update(struct health_condition *a, bool bad, uint64_t now, uint64_t raise_after, uint64_t clear_after)
 {
-    if (bad != a->bad) a->since = now;
-    a->bad = bad;
-    if (bad == a->ill || now - a->since < (bad ? after : well)) return false;
-    a->ill = bad;
+    if (bad != a->failing) a->since = now;
+    a->failing = bad;
+    if (bad == a->unhealthy || now - a->since < (bad ? raise_after : clear_after)) return false;
+    a->unhealthy = bad;
     return true;
 }
 
-static void look_at_log(struct node *n)
+static void check_wal_latency(struct node *n)
 {
     struct health *h = &n->health;
-    uint64_t us = write_us(n), others = median_of_others(n);
+    uint64_t us = sample_write_us(n), others = median_of_others(n);
     if (us) h->write_us = us; /* an idle log says nothing new */
-    bool bad = others && h->write_us > SLOW_AT_US && h->write_us > SLOW_TIMES * others;
-    if (!ailment_look(&h->slow, bad, n->now, SLOW_AFTER, WELL_AFTER)) return;
-    if (h->slow.ill)
+    bool bad = others && h->write_us > SLOW_WRITE_US_MIN && h->write_us > SLOW_FACTOR * others;
+    if (!condition_update(&h->slow_wal, bad, n->now, SLOW_AFTER, SLOW_CLEARS_AFTER)) return;
+    if (h->slow_wal.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
                  "the log device is slow: %llu us a write, others' take %llu; leaderships are "
                  "given away",
@@ -87,91 +87,91 @@ static void look_at_log(struct node *n)
                  "the log device has been well for a minute: leaderships may come back");
 }
 
-static void look_at_links(struct node *n)
+static void check_connectivity(struct node *n)
 {
     struct health *h = &n->health;
     uint64_t most = 0;
-    h->hears = 0;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
-        if (i == n->identity.node || !ring_node_heard(n, i)) continue;
-        h->hears++;
-        if (n->peers[i]->report.hears > most) most = n->peers[i]->report.hears;
+    h->reachable_nodes = 0;
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+        if (i == n->identity.node || !node_is_reachable(n, i)) continue;
+        h->reachable_nodes++;
+        if (n->peers[i]->report.reachable_nodes > most) most = n->peers[i]->report.reachable_nodes;
     }
-    if (!ailment_look(&h->cut, h->hears < most, n->now, CUT_AFTER, HEARS_AFTER)) return;
+    if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now, PARTITIONED_AFTER, PARTITIONED_CLEARS_AFTER)) return;
     n->state_at = 0; /* the others are told at once */
-    if (h->cut.ill)
+    if (h->partitioned.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
                  "only %llu other nodes are heard here, and %llu by another: the network is cut; "
                  "leaderships are given away",
-                 (unsigned long long)h->hears, (unsigned long long)most);
+                 (unsigned long long)h->reachable_nodes, (unsigned long long)most);
     else
         node_log(n, LOG_LEVEL_INFO,
                  "as many nodes are heard here as by others: leaderships may come back");
 }
 
-static void look_at_room(struct node *n)
+static void check_disk_space(struct node *n)
 {
     struct health *h = &n->health;
-    if (!ailment_look(&h->crowded, n->log_full, n->now, FULL_AFTER, ROOM_AFTER)) return;
-    node_log(n, h->crowded.ill ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
-             h->crowded.ill ? "the disk is full: leaderships are given away to nodes with room"
+    if (!condition_update(&h->disk_full, n->wal_full, n->now, FULL_AFTER, FULL_CLEARS_AFTER)) return;
+    node_log(n, h->disk_full.unhealthy ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
+             h->disk_full.unhealthy ? "the disk is full: leaderships are given away to nodes with room"
                             : "there has been room on the disk: leaderships may come back");
 }
 
 /* It leads all the same: the others' clocks hold it (clock.h). */
-static void look_at_clock(struct node *n)
+static void check_clock(struct node *n)
 {
     struct health *h = &n->health;
-    int64_t wrong_ms = clock_wrong_ms(&n->clock);
-    if (!ailment_look(&h->wrong_time, wrong_ms != 0, n->now, CLOCK_AFTER, CLOCK_AFTER)) return;
-    if (h->wrong_time.ill)
+    int64_t offset_ms = clock_correction_ms(&n->clock);
+    if (!condition_update(&h->clock_skewed, offset_ms != 0, n->now, CLOCK_AFTER, CLOCK_AFTER)) return;
+    if (h->clock_skewed.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
                  "this machine's clock is %lld s %s what most other nodes say: it is not gone by; "
                  "set it right",
-                 (long long)(llabs(wrong_ms) + CLOCK_APART_MS) / 1000,
-                 wrong_ms > 0 ? "ahead of" : "behind");
+                 (long long)(llabs(offset_ms) + CLOCK_SKEW_MAX_MS) / 1000,
+                 offset_ms > 0 ? "ahead of" : "behind");
     else
         node_log(n, LOG_LEVEL_INFO, "this machine's clock agrees with most other nodes'");
 }
 
-void health_turn(struct node *n)
+void health_tick(struct node *n)
 {
     struct health *h = &n->health;
-    if (!n->taking_part || !node_every(n, &h->look_at, GIVE_EVERY)) return;
-    if (n->now >= h->full_look_at) {
-        h->full_look_at = n->now + LOOK_EVERY;
-        look_at_log(n);
-        look_at_clock(n);
+    if (!n->active || !node_every(n, &h->check_at, CHECK_EVERY)) return;
+    if (n->now >= h->full_check_at) {
+        h->full_check_at = n->now + MEASURE_EVERY;
+        check_wal_latency(n);
+        check_clock(n);
     }
-    look_at_links(n);
-    look_at_room(n);
-    bool ill = h->slow.ill || h->cut.ill || h->crowded.ill;
-    for (uint32_t i = 0; ill && i < n->group_count; i++) {
+    check_connectivity(n);
+    check_disk_space(n);
+    bool unhealthy = h->slow_wal.unhealthy || h->partitioned.unhealthy || h->disk_full.unhealthy;
+    for (uint32_t i = 0; unhealthy && i < n->group_count; i++) {
         if (!n->group[i]->leading) continue;
-        group_give_away(n->group[i]);
+        group_hand_over_to_best(n->group[i]);
         if (!n->group[i]->leading) return;
     }
 }
 
 /* Leaderships go to where they belong (group_home), a few at a time, once that member is up and has
  * everything: else whoever survived a failure would lead all groups for ever. */
-void health_spread_leaders(struct node *n)
+void health_rebalance_leaders(struct node *n)
 {
-    if (!node_due(n, n->spread_at) || n->stopping) return;
-    n->spread_at = n->now + SPREAD_EVERY + io_random(n->io) % SPREAD_EVERY;
-    uint32_t given = 0;
-    for (uint32_t i = 0; i < n->group_count && given < SPREAD_AT_ONCE; i++) {
+    if (!node_due(n, n->leader_balance_at) || n->stopping) return;
+    n->leader_balance_at = n->now + REBALANCE_EVERY + io_random(n->io) % REBALANCE_EVERY;
+    uint32_t transferred = 0;
+    for (uint32_t i = 0; i < n->group_count && transferred < REBALANCE_GROUPS_MAX; i++) {
         struct group *g = n->group[i];
-        if (!g->leading || cut_holds(g)) continue;
-        uint16_t home = group_home(g), to = group_replica_on(g, home);
-        struct peer *p = home == n->identity.node ? NULL : n->peers[home];
-        const struct group_peer *gp = p ? group_peer(g, home) : NULL;
-        if (gp && gp->doubted) continue;
-        if (!p || !p->out_ready || !peer_takes_leaders(n, home) ||
-            n->now - p->up_since < SPREAD_PATIENCE || n->now - g->era_began < SPREAD_PATIENCE)
+        if (!g->leading || group_is_frozen(g)) continue;
+        uint16_t preferred = group_preferred_leader(g), to = group_replica_on(g, preferred);
+        struct peer *p = preferred == n->identity.node ? NULL : n->peers[preferred];
+        const struct group_peer *gp = p ? group_peer(g, preferred) : NULL;
+        if (gp && gp->suspect) continue;
+        if (!p || !p->out_ready || !peer_accepts_leadership(n, preferred) ||
+            n->now - p->up_since < REBALANCE_DELAY || n->now - g->term_started_at < REBALANCE_DELAY)
             continue;
         if (paxos_match(g->px, to) + 64 < paxos_chosen(g->px)) continue;
         group_hand_over(g, to);
-        given++;
+        transferred++;
     }
 }

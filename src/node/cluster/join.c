@@ -7,9 +7,9 @@
 #include <stdio.h>
 
 #define JOIN_RETRY  (500 * MS)
-#define JOIN_WAIT   (15000 * MS)
-#define JOIN_ANSWER (64u << 20)
-#define JOIN_INUSE                                                                                 \
+#define JOIN_TIMEOUT   (15000 * MS)
+#define JOIN_REPLY_BYTES_MAX (64u << 20)
+#define JOIN_INUSE_RETRY_FOR                                                                                 \
     (20000 * MS) /* the others need some seconds to see that the node at its address died */
 
 /* ---- the newcomer ---- */
@@ -17,10 +17,10 @@
 struct joining {
     struct node *node;
     struct io_conn *conn;
-    struct proof proof;
+    struct peer_auth auth;
     const char *at;   /* in the list of those it may ask; NULL: at none yet */
-    char through[64]; /* the one that it asks */
-    uint64_t dial_at, give_up_at, said_at, began_at;
+    char address[64]; /* the one that it asks */
+    uint64_t dial_at, give_up_at, logged_at, began_at;
 };
 
 static const char *join_list(const struct node *n)
@@ -29,36 +29,36 @@ static const char *join_list(const struct node *n)
 }
 
 /* One after another of those that were named. */
-static void choose(struct joining *j)
+static void next_address(struct joining *j)
 {
     const char *comma = j->at ? strchr(j->at, ',') : NULL;
     j->at = comma ? comma + 1 : join_list(j->node);
-    snprintf(j->through, sizeof j->through, "%.*s", (int)strcspn(j->at, ","), j->at);
+    snprintf(j->address, sizeof j->address, "%.*s", (int)strcspn(j->at, ","), j->at);
 }
 
-static void again(struct joining *j, const char *why)
+static void retry_later(struct joining *j, const char *why)
 {
     struct node *n = j->node;
     j->conn = NULL;
     j->dial_at = n->now + JOIN_RETRY;
-    if (j->said_at && n->now < j->said_at + 5000 * MS) return;
-    j->said_at = n->now;
-    node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; it is tried again", j->through, why);
+    if (j->logged_at && n->now < j->logged_at + 5000 * MS) return;
+    j->logged_at = n->now;
+    node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; it is tried again", j->address, why);
 }
 
-static bool is_final(const struct joining *j, struct bytes text)
+static bool is_permanent_error(const struct joining *j, struct bytes text)
 {
-    static const char *const words[] = {"REMOVED", "FULL", "ERR", "INUSE"};
-    bool early = j->node->now < j->began_at + JOIN_INUSE;
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-        size_t size = strlen(words[i]);
-        if (text.size > size && memcmp(text.data, words[i], size) == 0) return i < 3 || !early;
+    static const char *const codes[] = {"REMOVED", "FULL", "ERR", "INUSE"};
+    bool early = j->node->now < j->began_at + JOIN_INUSE_RETRY_FOR;
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
+        size_t size = strlen(codes[i]);
+        if (text.size > size && memcmp(text.data, codes[i], size) == 0) return i < 3 || !early;
     }
     return false;
 }
 
 /* NULL, or why not. */
-static const char *joined(struct node *n, struct bytes payload)
+static const char *on_joined(struct node *n, struct bytes payload)
 {
     struct wire_joined w;
     struct ring_row row;
@@ -72,33 +72,33 @@ static const char *joined(struct node *n, struct bytes payload)
     }
     n->identity.cluster = w.cluster;
     struct reader r = reader_of(w.rows);
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         struct bytes one = reader_blob(&r);
-        if (!r.bad && ring_row_decode(one, &row)) ring_take(n, &row);
+        if (!r.bad && ring_row_decode(one, &row)) ring_apply_row(n, &row);
     }
     /* The map first: who is a node, and knows no other, could dial nobody. */
     struct identity id = n->identity;
     id.node = w.node;
-    id.founded = true;
+    id.bootstrapped = true;
     int error = ring_save_now(n);
     if (!error) error = identity_save(n->io, &id);
     if (error) return strerror(-error);
     n->identity = id;
     node_log(n, LOG_LEVEL_INFO, "joined cluster %016llx as node %u", (unsigned long long)w.cluster,
              w.node);
-    node_identified(n);
-    node_take_part(n);
+    node_on_id_assigned(n);
+    node_start_participating(n);
     return NULL;
 }
 
-static void ask_if_proved(struct joining *j)
+static void send_join_if_authenticated(struct joining *j)
 {
     struct node *n = j->node;
-    if (j->proof.state != PROOF_DONE) return;
+    if (j->auth.state != PEER_AUTH_DONE) return;
     wire_put_join(io_conn_out(j->conn), &(struct wire_join){.disk = n->identity.disk,
                                                             .capacity = n->config.capacity,
                                                             .witness = n->identity.witness,
-                                                            .level = node_level_max(n),
+                                                            .cluster_version = node_cluster_version_max(n),
                                                             .peer = bytes_str(n->peer_address),
                                                             .client = bytes_str(n->listen),
                                                             .http = bytes_str(n->http),
@@ -113,43 +113,43 @@ static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
     char why[300];
     const char *failed = NULL;
     uint8_t type;
-    node_begin(n);
+    node_begin_event(n);
     size_t size = wire_frame_size(in);
     if (size == 0) return 0;
     bool good = size != SIZE_MAX && wire_open(bytes_of(in.data, size), &type, &payload);
-    if (good && j->proof.state != PROOF_DONE) {
-        proof_step(&j->proof, type, payload, io_conn_out(c));
-        ask_if_proved(j);
-        if (j->proof.state != PROOF_FAILED) return size;
-        type = WIRE_REFUSE, payload = BYTES("ERR " TEXT_SECRET);
+    if (good && j->auth.state != PEER_AUTH_DONE) {
+        peer_auth_step(&j->auth, type, payload, io_conn_out(c));
+        send_join_if_authenticated(j);
+        if (j->auth.state != PEER_AUTH_FAILED) return size;
+        type = WIRE_REFUSE, payload = BYTES("ERR " TEXT_SECRET_MISMATCH);
     }
-    if (good && type == WIRE_JOINED) failed = joined(n, payload);
+    if (good && type == WIRE_JOINED) failed = on_joined(n, payload);
     io_conn_close(c, false);
     j->conn = NULL;
-    if (n->taking_part) return in.size; /* join_turn frees j */
+    if (n->active) return in.size; /* join_turn frees j */
     struct bytes text = good ? payload : BYTES("it does not speak synod's way");
     if (failed) text = bytes_str(failed);
     snprintf(why, sizeof why, "%.*s", (int)(text.size < 280 ? text.size : 280),
              (const char *)text.data);
-    if (good && type == WIRE_REFUSE && is_final(j, payload))
+    if (good && type == WIRE_REFUSE && is_permanent_error(j, payload))
         node_fatal(n, "the cluster does not let this node join: %s", why);
     else
-        again(j, why);
+        retry_later(j, why);
     return in.size;
 }
 
 static void joining_opened(void *ctx, struct io_conn *c)
 {
     (void)ctx;
-    io_conn_set_limit(c, JOIN_ANSWER);
+    io_conn_set_limit(c, JOIN_REPLY_BYTES_MAX);
 }
 
 static void joining_closed(void *ctx, struct io_conn *c, int error)
 {
     struct joining *j = ctx;
     (void)c;
-    node_begin(j->node);
-    again(j, error ? strerror(-error) : "it hung up");
+    node_begin_event(j->node);
+    retry_later(j, error ? strerror(-error) : "it hung up");
 }
 
 static const struct io_handler joining_handler = {
@@ -180,58 +180,58 @@ void join_free(struct node *n)
     n->joining = NULL;
 }
 
-void join_turn(struct node *n)
+void join_tick(struct node *n)
 {
     struct joining *j = n->joining;
     if (!j) return;
-    if (n->taking_part) {
+    if (n->active) {
         join_free(n);
         return;
     }
     if (j->conn && node_due(n, j->give_up_at)) {
         io_conn_close(j->conn, false);
-        again(j, "no answer (is that a peer address, not one for clients?)");
+        retry_later(j, "no answer (is that a peer address, not one for clients?)");
     }
     if (j->conn || !node_due(n, j->dial_at)) return;
-    choose(j);
-    j->conn = io_connect(n->io, j->through, &joining_handler, j);
+    next_address(j);
+    j->conn = io_connect(n->io, j->address, &joining_handler, j);
     if (!j->conn) {
-        again(j, "the address cannot be dialled");
+        retry_later(j, "the address cannot be dialled");
         return;
     }
-    j->give_up_at = n->now + JOIN_WAIT;
-    door_prove(n, j->conn, &j->proof, true);
-    ask_if_proved(j);
+    j->give_up_at = n->now + JOIN_TIMEOUT;
+    handshake_begin_auth(n, j->conn, &j->auth, true);
+    send_join_if_authenticated(j);
 }
 
 /* ---- the member that is asked ---- */
 
-struct asker {
+struct join_request {
     struct list link; /* node->askers */
     struct node *node;
     struct io_conn *conn; /* NULL: it hung up */
 };
 
-static void asker_answered(void *ctx, struct outcome got)
+static void on_join_result(void *ctx, struct parsed_reply result)
 {
-    struct asker *a = ctx;
+    struct join_request *a = ctx;
     struct node *n = a->node;
     char text[300];
-    if (a->conn && got.type == OUTCOME_NUMBER && got.number > 0) {
+    if (a->conn && result.type == REPLY_TYPE_INTEGER && result.number > 0) {
         struct buf rows = {0};
         ring_put_rows(n, 0, &rows);
-        wire_put_joined(io_conn_out(a->conn), &(struct wire_joined){.node = (uint16_t)got.number,
+        wire_put_joined(io_conn_out(a->conn), &(struct wire_joined){.node = (uint16_t)result.number,
                                                                     .cluster = n->identity.cluster,
                                                                     .rows = buf_bytes(&rows)});
         buf_deinit(&rows);
-    } else if (a->conn && bytes_begins(got.bytes, "CLUSTERDOWN")) {
+    } else if (a->conn && bytes_starts_with(result.bytes, "CLUSTERDOWN")) {
         wire_put_text(
             io_conn_out(a->conn), WIRE_REFUSE,
             "CLUSTERDOWN no node can join while group 0, which keeps the cluster map, "
             "has no reachable leader; bring a majority of its nodes back, or use `synod group "
             "recover` if their disks are lost");
     } else if (a->conn) {
-        snprintf(text, sizeof text, "%.*s", (int)got.bytes.size, (const char *)got.bytes.data);
+        snprintf(text, sizeof text, "%.*s", (int)result.bytes.size, (const char *)result.bytes.data);
         wire_put_text(io_conn_out(a->conn), WIRE_REFUSE, text);
     }
     list_remove(&a->link);
@@ -242,16 +242,16 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
 {
     struct wire_join w;
     char disk[24], capacity[24];
-    if (!wire_get_join(payload, &w) || !n->taking_part || !n->ring_there) {
+    if (!wire_get_join(payload, &w) || !n->active || !n->ring_known) {
         wire_put_text(io_conn_out(c), WIRE_REFUSE,
                       "TRYAGAIN this node is not part of a cluster itself yet");
         return;
     }
-    if (w.level < node_level(n)) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_LEVEL);
+    if (w.cluster_version < node_cluster_version(n)) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_VERSION_TOO_OLD);
         return;
     }
-    struct bytes word[] = {
+    struct bytes arg[] = {
         BYTES("JOIN"),
         bytes_of(disk, (size_t)snprintf(disk, sizeof disk, "%lld", (long long)w.disk)),
         bytes_of(capacity, (size_t)snprintf(capacity, sizeof capacity, "%u", w.capacity)),
@@ -260,37 +260,37 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
         w.http,
         w.zone,
         BYTES("witness")};
-    struct asker *a = mem_zalloc(sizeof *a);
+    struct join_request *a = mem_zalloc(sizeof *a);
     a->node = n;
     a->conn = c;
-    list_push(&n->askers, &a->link);
-    ring_ask(n, word, sizeof word / sizeof *word - !w.witness, asker_answered, a);
+    list_push(&n->join_requests, &a->link);
+    ring_send_command(n, arg, sizeof arg / sizeof *arg - !w.witness, on_join_result, a);
 }
 
 void join_conn_lost(struct node *n, struct io_conn *c)
 {
-    for (struct list *l = n->askers.next; l != &n->askers; l = l->next) {
-        struct asker *a = LIST_OF(l, struct asker, link);
+    for (struct list *l = n->join_requests.next; l != &n->join_requests; l = l->next) {
+        struct join_request *a = LIST_OF(l, struct join_request, link);
         if (a->conn == c) a->conn = NULL;
     }
 }
 
-void join_free_askers(struct node *n)
+void join_free_requests(struct node *n)
 {
     struct list *l;
-    while ((l = list_pop(&n->askers))) mem_free(LIST_OF(l, struct asker, link));
+    while ((l = list_pop(&n->join_requests))) mem_free(LIST_OF(l, struct join_request, link));
 }
 
 /* ---- a disk that went back in time ---- */
 
-uint64_t node_past_disk(struct io *io)
+uint64_t node_rolled_back_disk_id(struct io *io)
 {
     struct identity id;
     bool found = identity_load(io, &id) == IDENTITY_FOUND;
-    return found && id.past && id.join[0] ? id.disk : 0;
+    return found && id.rolled_back && id.join[0] ? id.disk : 0;
 }
 
-int node_join_anew(struct io *io)
+int node_reset_for_rejoin(struct io *io)
 {
     struct identity old, id = {.disk = io_random(io) | 1};
     if (identity_load(io, &old) != IDENTITY_FOUND) return -2 /* ENOENT */;

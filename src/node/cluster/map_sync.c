@@ -16,39 +16,39 @@
 #define RING_NEWFILE "newring"
 #define RING_MAGIC   0x676e6972646f6e79u /* "ynodring" */
 #define RING_HEAD    24                  /* magic:8, size:8 and checksum:8 of the rows */
-#define BOOT_EVERY   (500 * MS)
+#define REGISTER_EVERY   (500 * MS)
 
 /* ---- rows ---- */
 
-static void take_group(struct node *n, const struct ring_group *row)
+static void apply_group_row(struct node *n, const struct ring_group *row)
 {
-    struct group *g = group_at(n, row->id);
-    if (row->epoch <= g->row.epoch && !MUTANT(MUTANT_OLDER_ROW)) return;
+    struct group *g = group_get_or_create(n, row->id);
+    if (row->epoch <= g->row.epoch && !MUTANT(MUTANT_MAP_ACCEPTS_OLDER_ROW)) return;
     bool moved = row->slot_lo != g->row.slot_lo || row->slot_hi != g->row.slot_hi ||
                  row->state != g->row.state;
     map_log_group(n, &g->row, row);
     g->row = *row;
-    if (!g->px && !g->shard && !g->dying) { /* else the replica itself says */
+    if (!g->px && !g->shard && !g->dropping) { /* else the replica itself says */
         g->slot_lo = row->slot_lo;
         g->slot_hi = row->slot_hi;
         g->config = row->config;
     }
     g->reconcile_at = 0;
-    group_busy(g);
-    if (moved) ring_route(n);
+    group_mark_active(g);
+    if (moved) groups_update_routes(n);
 }
 
-void ring_take(struct node *n, const struct ring_row *row)
+void ring_apply_row(struct node *n, const struct ring_row *row)
 {
     switch (row->type) {
     case RING_ROW_SETTINGS:
-        if (n->ring_there && row->settings.epoch <= n->ring.epoch) return;
-        if (row->settings.level > RING_LEVEL) node_fatal(n, TEXT_LEVEL);
-        if (n->started && n->ring.epoch && row->settings.level > n->ring.level)
+        if (n->ring_known && row->settings.epoch <= n->ring.epoch) return;
+        if (row->settings.cluster_version > CLUSTER_VERSION) node_fatal(n, TEXT_VERSION_TOO_OLD);
+        if (n->started && n->ring.epoch && row->settings.cluster_version > n->ring.cluster_version)
             node_log(n, LOG_LEVEL_INFO, "all nodes are upgraded: the cluster is at level %u",
-                     row->settings.level);
+                     row->settings.cluster_version);
         n->ring = row->settings;
-        n->ring_there = true;
+        n->ring_known = true;
         n->state_at = 0; /* tell the others at once */
         break;
     case RING_ROW_NODE: {
@@ -61,11 +61,11 @@ void ring_take(struct node *n, const struct ring_row *row)
     case RING_ROW_USERS:
         if (row->users.epoch <= n->access.epoch) return;
         n->access.epoch = row->users.epoch;
-        n->fleet->users(n, row->users.list);
+        n->cluster_hooks->users_changed(n, row->users.list);
         break;
-    default: take_group(n, &row->group); break;
+    default: apply_group_row(n, &row->group); break;
     }
-    n->ring_changed = true;
+    n->ring_dirty = true;
 }
 
 void ring_row_stored(void *ctx, struct bytes suffix, struct bytes value)
@@ -74,7 +74,7 @@ void ring_row_stored(void *ctx, struct bytes suffix, struct bytes value)
     struct ring_row row;
     /* Other system rows hold what clients sent. */
     if (ring_row_decode(value, &row) && suffix.size && suffix.data[0] == row.type)
-        ring_take(g->node, &row);
+        ring_apply_row(g->node, &row);
 }
 
 static void put_row(const struct ring_row *row, struct buf *scratch, struct buf *out)
@@ -112,27 +112,27 @@ void ring_put_rows(struct node *n, uint64_t above, struct buf *out)
 
 /* ---- peers ---- */
 
-void ring_put_ask(const struct node *n, struct buf *out)
+void ring_put_request(const struct node *n, struct buf *out)
 {
-    size_t begun = wire_begin(out, WIRE_RING_ASK);
-    buf_u64(out, n->ring_there ? n->ring.epoch : 0);
+    size_t begun = wire_begin(out, WIRE_RING_REQUEST);
+    buf_u64(out, n->ring_known ? n->ring.epoch : 0);
     wire_end(out, begun);
 }
 
-void ring_heard(struct peer *p, uint64_t epoch)
+void ring_on_peer_epoch(struct peer *p, uint64_t epoch)
 {
     struct node *n = p->node;
     p->epoch = epoch;
-    if (epoch <= n->ring.epoch && n->ring_there) return;
+    if (epoch <= n->ring.epoch && n->ring_known) return;
     struct buf *out = epoch ? peer_out(n, p->id) : NULL;
-    if (out) ring_put_ask(n, out);
+    if (out) ring_put_request(n, out);
 }
 
-void ring_on_ask(struct peer *p, struct bytes payload)
+void ring_on_request(struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     uint64_t above = reader_u64(&r);
-    struct buf *out = p->node->ring_there && !r.bad ? peer_out(p->node, p->id) : NULL;
+    struct buf *out = p->node->ring_known && !r.bad ? peer_out(p->node, p->id) : NULL;
     if (!out) return;
     size_t begun = wire_begin(out, WIRE_RING);
     ring_put_rows(p->node, above, out);
@@ -145,9 +145,9 @@ void ring_on_rows(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
     struct ring_row row;
-    for (int take = 0; take < 2; take++) {
+    for (int apply = 0; apply < 2; apply++) {
         struct reader r = reader_of(payload);
-        while (reader_left(&r)) {
+        while (reader_remaining(&r)) {
             struct bytes one = reader_blob(&r);
             bool good =
                 !r.bad && ring_row_decode(one, &row) &&
@@ -156,7 +156,7 @@ void ring_on_rows(struct peer *p, struct bytes payload)
                 n->stats.bad_frames++;
                 return;
             }
-            if (take) ring_take(n, &row);
+            if (apply) ring_apply_row(n, &row);
         }
     }
 }
@@ -178,7 +178,7 @@ static void save_run(void *ctx)
     (void)io_file_remove(s->io, RING_NEWFILE);
     s->error = io_file_open(s->io, RING_NEWFILE, s->bytes.size, &f);
     if (s->error) return;
-    s->error = io_file_write_now(s->io, f, s->bytes.data, s->bytes.size, 0);
+    s->error = io_file_write_blocking(s->io, f, s->bytes.data, s->bytes.size, 0);
     io_file_close(s->io, f);
     if (!s->error) s->error = io_file_rename(s->io, RING_NEWFILE, RING_FILE);
 }
@@ -187,7 +187,7 @@ static void save_done(void *ctx)
 {
     struct ring_save *s = ctx;
     struct node *n = s->node;
-    if (s->error) n->ring_changed = true; /* tried again with the next turn that looks */
+    if (s->error) n->ring_dirty = true; /* tried again with the next turn that looks */
     ring_free(n);
 }
 
@@ -221,7 +221,7 @@ static void ring_save(struct node *n)
 {
     struct ring_save *s = save_new(n);
     s->work = (struct io_work){.run = save_run, .done = save_done, .ctx = s};
-    n->ring_changed = false;
+    n->ring_dirty = false;
     n->ring_saving = s;
     io_work(n->io, &s->work);
 }
@@ -241,14 +241,14 @@ static void load_rows(struct node *n, struct bytes file)
     struct reader r = reader_of(file);
     struct ring_row row;
     uint64_t magic = reader_u64(&r), size = reader_u64(&r), sum = reader_u64(&r);
-    if (r.bad || magic != RING_MAGIC || size > reader_left(&r)) return;
+    if (r.bad || magic != RING_MAGIC || size > reader_remaining(&r)) return;
     struct bytes rows = reader_take(&r, (size_t)size);
     if (hash64(rows, n->identity.cluster) != sum)
         return; /* another cluster's, or damaged: asked for anew */
     r = reader_of(rows);
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         struct bytes one = reader_blob(&r);
-        if (!r.bad && ring_row_decode(one, &row)) ring_take(n, &row);
+        if (!r.bad && ring_row_decode(one, &row)) ring_apply_row(n, &row);
     }
 }
 
@@ -264,35 +264,35 @@ bool ring_load(struct node *n, char *error, size_t error_size)
     uint64_t size = io_file_size(n->io, f);
     if (size >= RING_HEAD && size <= 64u << 20) {
         uint8_t *bytes = mem_alloc(size);
-        if (io_file_read_now(n->io, f, bytes, size, 0) == (int64_t)size)
+        if (io_file_read_blocking(n->io, f, bytes, size, 0) == (int64_t)size)
             load_rows(n, bytes_of(bytes, size));
         mem_free(bytes);
     }
     io_file_close(n->io, f);
-    n->ring_changed = false;
+    n->ring_dirty = false;
     return true;
 }
 
 /* ---- asking the keeper ---- */
 
-void ring_ask(struct node *n, const struct bytes *word, uint32_t count, call_done *done, void *ctx)
+void ring_send_command(struct node *n, const struct bytes *arg, uint32_t count, router_done_fn *done, void *ctx)
 {
     ASSERT(n->group_count > 0);
-    call_ask(n, 0, "synod|map", word, count, done, ctx);
+    router_send_args(n, 0, "synod|map", arg, count, done, ctx);
 }
 
-static void asked(void *ctx, struct outcome got)
+static void on_command_reply(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
-    (void)got;
-    n->ring_asking = false;
+    (void)result;
+    n->ring_request_pending = false;
 }
 
 /* This node has recorded a disk of node i, and that disk takes part: only such ones send
  * heartbeats. */
-static bool takes_part(const struct node *n, int i)
+static bool is_participating(const struct node *n, int i)
 {
-    return n->identity.disks[i] && (i == n->identity.node || n->leases.peer[i].heard_at);
+    return n->identity.disks[i] && (i == n->identity.node || n->leases.peer[i].heartbeat_at);
 }
 
 /* The first map, from what every founding node knows. It says which disk each id stands for, for
@@ -300,29 +300,29 @@ static bool takes_part(const struct node *n, int i)
  * refused by a majority that knows an earlier one (found_if_complete); and if it was not, it may
  * need a founding node that the map could let go of meanwhile (seed 13000812). Where the operator
  * has said that the others are gone for good (unsafe_recovery.c) nobody is waited for. */
-static bool boot(struct node *n)
+static bool propose_first_map(struct node *n)
 {
     const struct identity *id = &n->identity;
     struct buf rows = {0};
-    bool alone = n->group[0]->shard->recovered_ms;
+    bool recovered = n->group[0]->shard->recovered_ms;
     for (int i = 1; i <= id->node_count; i++)
-        if (!takes_part(n, i) && !alone) return false;
+        if (!is_participating(n, i) && !recovered) return false;
     for (int i = 1; i <= id->node_count; i++) n->ring_node[i].disk = id->disks[i];
-    n->ring.level = node_level_common(n, false);
+    n->ring.cluster_version = node_cluster_version_common(n, false);
     ring_put_rows(n, 0, &rows);
-    n->ring.level = 0; /* until that is chosen */
+    n->ring.cluster_version = 0; /* until that is chosen */
     struct reader r = reader_of(buf_bytes(&rows));
     size_t most = 1 + 1 + RING_NODES_MAX + (size_t)n->group_count;
     struct cmd_args a = {mem_zalloc(most * sizeof(struct bytes)), 1};
     a.v[0] = BYTES("BOOT");
-    while (reader_left(&r)) a.v[a.count++] = reader_blob(&r);
-    ring_ask(n, a.v, a.count, asked, n);
+    while (reader_remaining(&r)) a.v[a.count++] = reader_blob(&r);
+    ring_send_command(n, a.v, a.count, on_command_reply, n);
     buf_deinit(&rows);
     mem_free(a.v);
     return true;
 }
 
-static bool row_is_mine(const struct node *n, const struct ring_node *row)
+static bool own_row_is_current(const struct node *n, const struct ring_node *row)
 {
     return row->disk == n->identity.disk && strcmp(row->client, n->listen) == 0 &&
            strcmp(row->peer, n->peer_address) == 0 && strcmp(row->http, n->http) == 0 &&
@@ -330,10 +330,10 @@ static bool row_is_mine(const struct node *n, const struct ring_node *row)
 }
 
 /* This node's own row: addresses, zone and capacity as it was started with. */
-static void say_who(struct node *n)
+static void register_self(struct node *n)
 {
     char disk[24], capacity[24];
-    struct bytes word[] = {
+    struct bytes arg[] = {
         BYTES("JOIN"),
         bytes_of(disk, (size_t)snprintf(disk, sizeof disk, "%lld", (long long)n->identity.disk)),
         bytes_of(capacity, (size_t)snprintf(capacity, sizeof capacity, "%u", n->config.capacity)),
@@ -341,17 +341,17 @@ static void say_who(struct node *n)
         bytes_str(n->listen),
         bytes_str(n->http),
         bytes_str(n->zone)};
-    ring_ask(n, word, sizeof word / sizeof *word, asked, n);
+    ring_send_command(n, arg, sizeof arg / sizeof *arg, on_command_reply, n);
 }
 
-void ring_turn(struct node *n)
+void ring_tick(struct node *n)
 {
-    if (n->ring_changed && !n->ring_saving && n->ring_there) ring_save(n);
-    if (!n->taking_part || n->ring_asking || !node_every(n, &n->ring_at, BOOT_EVERY) ||
+    if (n->ring_dirty && !n->ring_saving && n->ring_known) ring_save(n);
+    if (!n->active || n->ring_request_pending || !node_every(n, &n->ring_next_at, REGISTER_EVERY) ||
         !n->group_count)
         return;
     if (n->ring.epoch == 0)
-        n->ring_asking = n->group[0]->leading && n->identity.node_count && boot(n);
-    else if (!row_is_mine(n, &n->ring_node[n->identity.node]))
-        n->ring_asking = true, say_who(n);
+        n->ring_request_pending = n->group[0]->leading && n->identity.node_count && propose_first_map(n);
+    else if (!own_row_is_current(n, &n->ring_node[n->identity.node]))
+        n->ring_request_pending = true, register_self(n);
 }

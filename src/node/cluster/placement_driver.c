@@ -9,136 +9,136 @@
 
 #include <stdio.h>
 
-#define LOOK_EVERY  (100 * MS)
+#define TICK_EVERY  (100 * MS)
 #define PLAN_EVERY  (100 * MS) /* while there is something to do */
 #define PLAN_IDLE   (2000 * MS)
-#define PLAN_SHARE  50          /* planning takes no more than one part in so many of the time */
+#define PLAN_TIME_DIVISOR  50          /* planning takes no more than one part in so many of the time */
 #define DOWN_AFTER  (3000 * MS) /* silent for so long is DOWN */
-#define PER_NODE    2           /* moves that one node sends or takes at once */
+#define MOVES_PER_NODE_MAX    2           /* moves that one node sends or takes at once */
 #define TOLERANCE   50          /* per mille, of a node's fair share */
-#define ASKED_WORDS (3 + PAXOS_MEMBERS_MAX)
+#define COMMAND_ARGS_MAX (3 + PAXOS_MEMBERS_MAX)
 
-struct group_says { /* as its leader last said */
+struct group_report { /* as its leader last said */
     uint64_t keys, load;
     uint16_t leader;
 };
 
-struct driver {
+struct placement_driver {
     struct node *node;
-    bool leading, asking;
+    bool leading, command_pending;
     uint64_t plan_at, plan_soonest, plan_epoch; /* the map's, when the last plan was made */
-    uint64_t heard_at[RING_NODES_MAX + 1];      /* when it was last known to live */
-    struct group_says *says;
-    uint32_t says_count;
+    uint64_t seen_at[RING_NODES_MAX + 1];      /* when it was last known to live */
+    struct group_report *reports;
+    uint32_t report_count;
 };
 
-static struct driver *driver_of(struct node *n)
+static struct placement_driver *driver_of(struct node *n)
 {
-    if (!n->driver) {
-        n->driver = mem_zalloc(sizeof *n->driver);
-        n->driver->node = n;
+    if (!n->placement_driver) {
+        n->placement_driver = mem_zalloc(sizeof *n->placement_driver);
+        n->placement_driver->node = n;
     }
-    return n->driver;
+    return n->placement_driver;
 }
 
-void driver_free(struct node *n)
+void placement_driver_free(struct node *n)
 {
-    if (n->driver) mem_free(n->driver->says);
-    mem_free(n->driver);
-    n->driver = NULL;
+    if (n->placement_driver) mem_free(n->placement_driver->reports);
+    mem_free(n->placement_driver);
+    n->placement_driver = NULL;
 }
 
-static struct group_says *says_of(struct driver *d, uint32_t group)
+static struct group_report *report_of(struct placement_driver *d, uint32_t group)
 {
-    if (group >= d->says_count) {
+    if (group >= d->report_count) {
         uint32_t count = group + 64;
-        d->says = mem_realloc(d->says, count * sizeof *d->says);
-        memset(d->says + d->says_count, 0, (count - d->says_count) * sizeof *d->says);
-        d->says_count = count;
+        d->reports = mem_realloc(d->reports, count * sizeof *d->reports);
+        memset(d->reports + d->report_count, 0, (count - d->report_count) * sizeof *d->reports);
+        d->report_count = count;
     }
-    return &d->says[group];
+    return &d->reports[group];
 }
 
-void driver_heard(struct node *n, uint16_t node, const struct wire_state *s)
+void placement_driver_on_state(struct node *n, uint16_t node, const struct wire_state *s)
 {
-    *says_of(driver_of(n), s->group) = (struct group_says){s->keys, s->load, node};
+    *report_of(driver_of(n), s->group) = (struct group_report){s->keys, s->load, node};
 }
 
 /* Of a group that is led here, nobody else says it. */
-static struct group_says says_now(struct node *n, uint32_t group)
+static struct group_report current_report(struct node *n, uint32_t group)
 {
     const struct group *g = n->group[group];
     if (g->leading && g->shard)
-        return (struct group_says){(uint64_t)g->shard->keys, g->load_rate, n->identity.node};
-    return *says_of(driver_of(n), group);
+        return (struct group_report){(uint64_t)g->shard->keys, g->load_rate, n->identity.node};
+    return *report_of(driver_of(n), group);
 }
 
-uint64_t driver_keys(const struct node *n, uint32_t group)
+uint64_t placement_driver_group_keys(const struct node *n, uint32_t group)
 {
-    return n->driver && group < n->driver->says_count ? n->driver->says[group].keys : 0;
+    return n->placement_driver && group < n->placement_driver->report_count ? n->placement_driver->reports[group].keys : 0;
 }
 
-uint64_t driver_load(const struct node *n, uint32_t group)
+uint64_t placement_driver_group_load(const struct node *n, uint32_t group)
 {
-    return n->driver && group < n->driver->says_count ? n->driver->says[group].load : 0;
+    return n->placement_driver && group < n->placement_driver->report_count ? n->placement_driver->reports[group].load : 0;
 }
 
 /* ---- asking, one thing at a time ---- */
 
-static void asked(void *ctx, struct outcome got)
+static void on_command_reply(void *ctx, struct parsed_reply result)
 {
-    struct driver *d = ctx;
-    d->asking = false;
-    if (got.status != OUTCOME_DONE)
-        trace_line("driver: refused: %.*s", (int)got.bytes.size, (const char *)got.bytes.data);
+    struct placement_driver *d = ctx;
+    d->command_pending = false;
+    if (result.status != REPLY_STATUS_OK)
+        trace_line("driver: refused: %.*s", (int)result.bytes.size, (const char *)result.bytes.data);
 }
 
-static void ask(struct driver *d, const char *what, const uint64_t *number, uint32_t count)
+static void send_command(struct placement_driver *d, const char *subcommand, const uint64_t *number, uint32_t count)
 {
-    char text[ASKED_WORDS][24];
-    struct bytes word[ASKED_WORDS] = {bytes_str(what)};
+    char text[COMMAND_ARGS_MAX][24];
+    struct bytes arg[COMMAND_ARGS_MAX] = {bytes_str(subcommand)};
     for (uint32_t i = 0; i < count; i++)
-        word[1 + i] =
+        arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
-    d->asking = true;
-    ring_ask(d->node, word, 1 + count, asked, d);
+    d->command_pending = true;
+    ring_send_command(d->node, arg, 1 + count, on_command_reply, d);
 }
 
 /* ---- who lives ---- */
 
-static uint8_t state_next(struct driver *d, const struct ring_node *r)
+static uint8_t next_node_state(struct placement_driver *d, const struct ring_node *r)
 {
     struct node *n = d->node;
-    bool heard = ring_node_heard(n, r->id);
-    if (heard) d->heard_at[r->id] = n->now;
-    uint64_t silent = n->now - d->heard_at[r->id];
+    bool reachable = node_is_reachable(n, r->id);
+    if (reachable) d->seen_at[r->id] = n->now;
+    uint64_t unreachable_ns = n->now - d->seen_at[r->id];
     switch (r->state) {
     case RING_NODE_JOINING:
-    case RING_NODE_GONE: return heard ? RING_NODE_SERVING : r->state;
+    case RING_NODE_DEAD: return reachable ? RING_NODE_SERVING : r->state;
     case RING_NODE_SERVING:
-    case RING_NODE_DRAINING: return silent > DOWN_AFTER ? RING_NODE_DOWN : r->state;
+    case RING_NODE_DRAINING: return unreachable_ns > DOWN_AFTER ? RING_NODE_DOWN : r->state;
     case RING_NODE_DOWN:
-        if (heard) return RING_NODE_SERVING;
-        return silent > n->ring.grace_ms * MS ? RING_NODE_GONE : r->state;
+        if (reachable) return RING_NODE_SERVING;
+        return unreachable_ns > n->ring.dead_node_timeout_ms * MS ? RING_NODE_DEAD : r->state;
     default: return r->state;
     }
 }
 
-static bool look_at_nodes(struct driver *d)
+static bool update_node_states(struct placement_driver *d)
 {
     struct node *n = d->node;
-    bool asking = false;
+    bool sent = false;
     for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
         const struct ring_node *r = &n->ring_node[i];
         if (!r->id) continue;
-        uint8_t next = state_next(d, r);
-        if (next == r->state || asking) continue;
+        uint8_t next = next_node_state(d, r);
+        if (next == r->state || sent) continue;
         node_log(n, LOG_LEVEL_INFO, "node %u is %s (was %s)", i, ring_node_state_name(next),
                  ring_node_state_name(r->state));
-        ask(d, "STATE", (uint64_t[]){i, next}, 2);
-        asking = true;
+        send_command(d, "STATE", (uint64_t[]){i, next}, 2);
+        sent = true;
     }
-    return asking;
+    return sent;
 }
 
 /* ---- the plan ---- */
@@ -165,10 +165,10 @@ static uint16_t zone_number(const struct node *n, uint16_t id)
 static int role_of(uint8_t state)
 {
     switch (state) {
-    case RING_NODE_SERVING: return PLACEMENT_HOLDS;
-    case RING_NODE_DRAINING: return PLACEMENT_LEAVES;
-    case RING_NODE_DOWN: return PLACEMENT_KEEPS;
-    case RING_NODE_GONE: return PLACEMENT_DEAD;
+    case RING_NODE_SERVING: return PLACEMENT_ACTIVE;
+    case RING_NODE_DRAINING: return PLACEMENT_DRAINING;
+    case RING_NODE_DOWN: return PLACEMENT_DOWN;
+    case RING_NODE_DEAD: return PLACEMENT_DEAD;
     default: return -1;
     }
 }
@@ -212,12 +212,12 @@ static void plan_running(struct plan *p, const struct ring_group *r, uint16_t le
 
 static void plan_group(struct plan *p, struct node *n, const struct ring_group *r)
 {
-    struct group_says says = says_now(n, r->id);
+    struct group_report report = current_report(n, r->id);
     struct placement_group *g = &p->group[p->in.group_count++];
     *g = (struct placement_group){
-        .id = r->id, .size = says.keys, .load = says.load, .leader = says.leader};
+        .id = r->id, .size = report.keys, .load = report.load, .leader = report.leader};
     if (!has_voter_on(r, g->leader)) g->leader = 0;
-    if (ring_group_changes(r)) plan_running(p, r, g->leader);
+    if (ring_group_is_changing(r)) plan_running(p, r, g->leader);
     plan_voters(g, r);
     if (r->target_count && !ring_group_is_target(r, g->leader)) g->leader = 0;
 }
@@ -260,7 +260,7 @@ static const struct placement_group *planned_group(const struct plan *p, uint32_
 }
 
 /* A move as the list of nodes that are to hold the group's voters after it. */
-static void ask_move(struct driver *d, const struct plan *p, const struct placement_move *m)
+static void request_move(struct placement_driver *d, const struct plan *p, const struct placement_move *m)
 {
     uint64_t number[1 + PAXOS_MEMBERS_MAX] = {m->group};
     uint32_t count = 1;
@@ -268,7 +268,7 @@ static void ask_move(struct driver *d, const struct plan *p, const struct placem
     for (int i = 0; g && i < g->count; i++)
         if (g->node[i] != m->drop) number[count++] = g->node[i];
     if (m->add) number[count++] = m->add;
-    if (count > 1) ask(d, "TARGET", number, count);
+    if (count > 1) send_command(d, "TARGET", number, count);
 }
 
 /* A newcomer must serve and needs a replica id. An existing voter may be down, but not gone. */
@@ -277,12 +277,12 @@ static bool may_be_target(const struct node *n, const struct ring_group *r, uint
     uint8_t state = n->ring_node[node].state;
     if (paxos_config_member(&r->config, node) < 0 && !ring_can_add_replica(&r->config))
         return false;
-    return has_voter_on(r, node) ? state < RING_NODE_GONE : state == RING_NODE_SERVING;
+    return has_voter_on(r, node) ? state < RING_NODE_DEAD : state == RING_NODE_SERVING;
 }
 
 /* A move towards a node that has died, or is to leave itself, is called off: voters that are there
  * stay instead. A dead node may have become a voter by then, beside a leader that was to go. */
-static bool call_off(struct driver *d, const struct plan *p)
+static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p)
 {
     struct node *n = d->node;
     for (uint32_t i = 0; i < p->running_count; i++) {
@@ -299,13 +299,13 @@ static bool call_off(struct driver *d, const struct plan *p)
                 number[count++] = node;
         }
         if (count == 1) continue;
-        ask(d, "TARGET", number, count);
+        send_command(d, "TARGET", number, count);
         return true;
     }
     return false;
 }
 
-static bool ask_leader(struct driver *d, const struct plan *p)
+static bool request_leader_change(struct placement_driver *d, const struct plan *p)
 {
     struct node *n = d->node;
     for (size_t i = 0; i < p->in.group_count; i++) {
@@ -315,7 +315,7 @@ static bool ask_leader(struct driver *d, const struct plan *p)
         bool known =
             g->leader && to && to != g->leader && to != row->leader && !p->target[i].changed;
         if (!known || row->target_count || paxos_config_member(&row->config, to) < 0) continue;
-        ask(d, "LEADER", (uint64_t[]){g->id, to}, 2);
+        send_command(d, "LEADER", (uint64_t[]){g->id, to}, 2);
         return true;
     }
     return false;
@@ -324,19 +324,19 @@ static bool ask_leader(struct driver *d, const struct plan *p)
 /* Too many keys, or too much to do for one leader. */
 static bool is_large(struct node *n, uint32_t group)
 {
-    struct group_says s = says_now(n, group);
+    struct group_report s = current_report(n, group);
     return (n->ring.split_keys && s.keys > n->ring.split_keys) ||
            (n->ring.split_ops && s.load > n->ring.split_ops);
 }
 
-static bool ask_split(struct driver *d)
+static bool request_split(struct placement_driver *d)
 {
     struct node *n = d->node;
     bool wanted = n->ring.split_keys || n->ring.split_ops;
     for (uint32_t i = 0; i < n->group_count && wanted; i++) {
         const struct ring_group *r = &n->group[i]->row;
-        if (ring_group_changes(r) || r->slot_hi - r->slot_lo < 2 || !is_large(n, i)) continue;
-        ask(d, "SPLIT", (uint64_t[]){i}, 1);
+        if (ring_group_is_changing(r) || r->slot_hi - r->slot_lo < 2 || !is_large(n, i)) continue;
+        send_command(d, "SPLIT", (uint64_t[]){i}, 1);
         return true;
     }
     return false;
@@ -345,7 +345,7 @@ static bool ask_split(struct driver *d)
 /* Together they would not be half of what is split again. */
 static bool are_small(struct node *n, uint32_t left, uint32_t right)
 {
-    struct group_says a = says_now(n, left), b = says_now(n, right);
+    struct group_report a = current_report(n, left), b = current_report(n, right);
     uint64_t keys = a.keys + b.keys, load = a.load + b.load;
     return a.leader && b.leader && keys < n->ring.merge_keys &&
            (!n->ring.split_keys || keys <= n->ring.split_keys / 2) &&
@@ -353,18 +353,18 @@ static bool are_small(struct node *n, uint32_t left, uint32_t right)
 }
 
 /* Small neighbours that are on the same nodes: nothing has to move. */
-static bool ask_merge(struct driver *d)
+static bool request_merge(struct placement_driver *d)
 {
     struct node *n = d->node;
     for (uint32_t i = 1; i < n->group_count && n->ring.merge_keys; i++) {
         const struct ring_group *left = &n->group[i]->row;
-        if (ring_group_changes(left) || left->slot_hi == SLOT_COUNT) continue;
+        if (ring_group_is_changing(left) || left->slot_hi == SLOT_COUNT) continue;
         uint32_t next = n->slot_group[left->slot_hi];
         const struct ring_group *right = &n->group[next]->row;
-        if (ring_group_changes(right) || right->slot_lo != left->slot_hi ||
+        if (ring_group_is_changing(right) || right->slot_lo != left->slot_hi ||
             !ring_same_nodes(&left->config, &right->config) || !are_small(n, i, next))
             continue;
-        ask(d, "MERGE", (uint64_t[]){i}, 1);
+        send_command(d, "MERGE", (uint64_t[]){i}, 1);
         return true;
     }
     return false;
@@ -372,23 +372,23 @@ static bool ask_merge(struct driver *d)
 
 /* Nobody is dropped for whom there is no other, though it is gone: what is left would need all of
  * itself, and the one that is gone may come back with its disk. */
-static bool may_move(const struct driver *d, const struct plan *p, const struct placement_move *m)
+static bool may_move(const struct placement_driver *d, const struct plan *p, const struct placement_move *m)
 {
     const struct placement_group *g = planned_group(p, m->group);
     if (m->add) return ring_can_add_replica(&d->node->group[m->group]->row.config);
     return !g || g->count > d->node->ring.replicas;
 }
 
-#define MOVES_LOOK 64
+#define MOVE_CANDIDATES_MAX 64
 
 /* The most urgent move that may be made; false: none. */
-static bool next_move(struct driver *d, struct plan *p, struct placement_move *out)
+static bool next_move(struct placement_driver *d, struct plan *p, struct placement_move *out)
 {
-    struct placement_move move[MOVES_LOOK];
+    struct placement_move move[MOVE_CANDIDATES_MAX];
     if (p->running_count >= d->node->ring.moves_max) return false;
     size_t count =
         placement_first_moves(&p->in, p->target, p->running, p->running_count,
-                              (struct placement_limits){MOVES_LOOK, PER_NODE}, p->scratch, move);
+                              (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX}, p->scratch, move);
     for (size_t i = 0; i < count; i++) {
         if (!may_move(d, p, &move[i])) continue;
         *out = move[i];
@@ -397,53 +397,53 @@ static bool next_move(struct driver *d, struct plan *p, struct placement_move *o
     return false;
 }
 
-static void look_at_groups(struct driver *d)
+static void rebalance_groups(struct placement_driver *d)
 {
     struct plan p;
     struct placement_move move;
     if (!d->node->ring.moves_max) return;
-    if (plan_make(&p, d->node) && !call_off(d, &p)) {
+    if (plan_make(&p, d->node) && !cancel_invalid_move(d, &p)) {
         if (next_move(d, &p, &move))
-            ask_move(d, &p, &move);
-        else if (!d->asking && !ask_leader(d, &p) && !ask_split(d))
-            (void)ask_merge(d);
+            request_move(d, &p, &move);
+        else if (!d->command_pending && !request_leader_change(d, &p) && !request_split(d))
+            (void)request_merge(d);
     }
     plan_free(&p);
 }
 
-static bool raise_level(struct driver *d)
+static bool raise_cluster_version(struct placement_driver *d)
 {
-    uint64_t level = node_level_common(d->node, !MUTANT(MUTANT_LEVEL_HASTY));
-    if (level > d->node->ring.level) ask(d, "LEVEL", &level, 1);
-    return d->asking;
+    uint64_t version = node_cluster_version_common(d->node, !MUTANT(MUTANT_CLUSTER_VERSION_RAISED_EARLY));
+    if (version > d->node->ring.cluster_version) send_command(d, "LEVEL", &version, 1);
+    return d->command_pending;
 }
 
-void driver_turn(struct node *n)
+void placement_driver_tick(struct node *n)
 {
-    if (!node_every(n, &n->driver_at, LOOK_EVERY) || !n->group_count) return;
-    struct driver *d = driver_of(n);
+    if (!node_every(n, &n->placement_driver_at, TICK_EVERY) || !n->group_count) return;
+    struct placement_driver *d = driver_of(n);
     if (!n->group[0]->leading || !n->ring.epoch) {
         d->leading = false;
         return;
     }
     if (!d->leading) { /* silence is counted from here */
-        for (uint16_t i = 1; i <= RING_NODES_MAX; i++) d->heard_at[i] = n->now;
+        for (uint16_t i = 1; i <= RING_NODES_MAX; i++) d->seen_at[i] = n->now;
         d->leading = true;
         d->plan_at = n->now + 5 * PLAN_EVERY;
     }
-    if (d->asking || look_at_nodes(d) || raise_level(d)) return;
+    if (d->command_pending || update_node_states(d) || raise_cluster_version(d)) return;
     if (n->now < d->plan_at && (n->ring.epoch == d->plan_epoch || n->now < d->plan_soonest)) return;
     uint64_t began = io_now(n->io);
     d->plan_epoch = n->ring.epoch;
-    look_at_groups(d);
+    rebalance_groups(d);
     uint64_t took = io_now(n->io) - began;
-    d->plan_soonest = n->now + PLAN_EVERY + PLAN_SHARE * took;
-    d->plan_at = d->plan_soonest + (d->asking ? 0 : PLAN_IDLE);
+    d->plan_soonest = n->now + PLAN_EVERY + PLAN_TIME_DIVISOR * took;
+    d->plan_at = d->plan_soonest + (d->command_pending ? 0 : PLAN_IDLE);
 }
 
 /* ---- for people ---- */
 
-void driver_plan(struct node *n, struct buf *out)
+void placement_driver_describe_plan(struct node *n, struct buf *out)
 {
     struct plan p;
     if (!plan_make(&p, n)) {
@@ -468,12 +468,12 @@ void driver_plan(struct node *n, struct buf *out)
         "%zu groups change, %zu replicas move (%llu keys); imbalance %.1f %% now, %.1f %% after\n",
         s->groups_changed, s->replicas_moved, (unsigned long long)s->size_moved,
         s->imbalance_before / 10.0, s->imbalance_after / 10.0);
-    if (s->groups_short)
+    if (s->groups_under_replicated)
         buf_printf(out, "%zu groups have fewer than %u replicas, for want of nodes\n",
-                   s->groups_short, n->ring.replicas);
-    if (s->groups_stay)
+                   s->groups_under_replicated, n->ring.replicas);
+    if (s->groups_drain_blocked)
         buf_printf(out, "%zu groups stay on a node that is to leave, for want of another\n",
-                   s->groups_stay);
+                   s->groups_drain_blocked);
     if (s->groups_lost)
         buf_printf(out, "%zu groups have no replica left on a node that is up\n", s->groups_lost);
     plan_free(&p);

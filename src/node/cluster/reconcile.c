@@ -10,35 +10,35 @@
 
 #include <stdio.h>
 
-#define LOOK_EVERY    (50 * MS)
-#define COMPARE_EVERY (4000 * MS) /* though nothing has happened */
-#define CAUGHT_UP     64          /* positions that a learner may lack to become a voter */
+#define ACTIVE_EVERY    (50 * MS)
+#define IDLE_EVERY (4000 * MS) /* though nothing has happened */
+#define LEARNER_LAG_MAX     64          /* positions that a learner may lack to become a voter */
 #define DRAIN_MAX     (2000 * MS) /* writes never wait longer than that for a step of ours */
-#define ALONE_RECENT                                                                               \
+#define EXCLUSIVE_MEMTABLE_BYTES_MAX                                                                               \
     (256u << 10) /* bytes in memory above which a split waits for a flush first                    \
                   */
 
 /* ---- telling the keeper ---- */
 
-void reconcile_told(void *ctx, struct outcome got)
+void reconcile_on_reply(void *ctx, struct parsed_reply result)
 {
     struct group *g = ctx;
-    (void)got;
-    g->asking = false;
+    (void)result;
+    g->meta_request_pending = false;
 }
 
-void reconcile_ask(struct group *g, const char *what, const uint64_t *number, uint32_t count,
-                   call_done *done)
+void reconcile_send(struct group *g, const char *subcommand, const uint64_t *number, uint32_t count,
+                   router_done_fn *done)
 {
     char text[2][24];
-    struct bytes word[3] = {bytes_str(what)};
+    struct bytes arg[3] = {bytes_str(subcommand)};
     ASSERT(count <= 2);
     for (uint32_t i = 0; i < count; i++)
-        word[1 + i] =
+        arg[1 + i] =
             bytes_of(text[i], (size_t)snprintf(text[i], 24, "%llu", (unsigned long long)number[i]));
-    g->asking = true;
-    g->asked_era = g->era;
-    ring_ask(g->node, word, 1 + count, done, g);
+    g->meta_request_pending = true;
+    g->meta_request_term = g->term;
+    ring_send_command(g->node, arg, 1 + count, done, g);
 }
 
 /* Who is not in a reported configuration lets go of its replica. So it is reported only when a
@@ -46,18 +46,18 @@ void reconcile_ask(struct group *g, const char *what, const uint64_t *number, ui
  * that it is chosen, for after a crash nobody else may be left to ask. */
 static bool may_report(struct group *g)
 {
-    return group_majority_knows(g) >= g->config_id.position;
+    return group_majority_durable(g) >= g->config_id.position;
 }
 
-static void report(struct group *g)
+static void report_config(struct group *g)
 {
     struct buf row = {0};
     struct ring_row r = {.type = RING_ROW_GROUP, .group = g->row};
     r.group.config = g->config;
     r.group.config_position = g->config_id.position;
     ring_row_encode(&r, &row);
-    g->asking = true;
-    ring_ask(g->node, (struct bytes[]){BYTES("REPORT"), buf_bytes(&row)}, 2, reconcile_told, g);
+    g->meta_request_pending = true;
+    ring_send_command(g->node, (struct bytes[]){BYTES("REPORT"), buf_bytes(&row)}, 2, reconcile_on_reply, g);
     buf_deinit(&row);
 }
 
@@ -72,9 +72,9 @@ static bool is_target(const struct group *g, uint16_t node)
 static bool caught_up(const struct group *g, const struct paxos_member *m)
 {
     uint64_t match = paxos_match(g->px, m->replica);
-    if (MUTANT(MUTANT_VOTE_UNCAUGHT)) return true;
-    return group_member_lives(g, m->node) && match >= g->config_id.position &&
-           match + CAUGHT_UP >= paxos_chosen(g->px);
+    if (MUTANT(MUTANT_PROMOTE_LAGGING_LEARNER)) return true;
+    return group_member_is_reachable(g, m->node) && match >= g->config_id.position &&
+           match + LEARNER_LAG_MAX >= paxos_chosen(g->px);
 }
 
 static int live_voters(const struct group *g, const struct paxos_config *c, int *voters)
@@ -84,15 +84,15 @@ static int live_voters(const struct group *g, const struct paxos_config *c, int 
     for (int i = 0; i < c->count; i++) {
         if (c->member[i].role == PAXOS_LEARNER) continue;
         ++*voters;
-        live += group_member_lives(g, c->member[i].node);
+        live += group_member_is_reachable(g, c->member[i].node);
     }
     return live;
 }
 
-static void want(struct group *g, const struct paxos_config *c)
+static void request_config(struct group *g, const struct paxos_config *c)
 {
-    buf_clear(&g->config_wanted);
-    paxos_config_encode(c, &g->config_wanted);
+    buf_clear(&g->desired_config);
+    paxos_config_encode(c, &g->desired_config);
     g->draining = true;
     g->drain_since = g->node->now;
     group_wake(g);
@@ -104,7 +104,7 @@ static bool add_learners(struct group *g)
     struct paxos_config c = g->config;
     for (int i = 0; i < g->row.target_count; i++) {
         uint16_t node = g->row.target[i];
-        if (paxos_config_member(&c, node) >= 0 || !group_member_lives(g, node) ||
+        if (paxos_config_member(&c, node) >= 0 || !group_member_is_reachable(g, node) ||
             c.count == PAXOS_MEMBERS_MAX || !ring_can_add_replica(&c))
             continue;
         c.member[c.count++] =
@@ -116,7 +116,7 @@ static bool add_learners(struct group *g)
                  "group %u: the last replica id is being issued; afterwards its replicas cannot be "
                  "moved or replaced; see docs/LIMITS.md",
                  g->id);
-    want(g, &c);
+    request_config(g, &c);
     return true;
 }
 
@@ -176,7 +176,7 @@ static void hand_over_to_target(struct group *g)
 
 static bool may_change(const struct group *g)
 {
-    return paxos_can_reconfigure(g->px) && !g->config_wanted.size && !g->draining &&
+    return paxos_can_reconfigure(g->px) && !g->desired_config.size && !g->draining &&
            !g->shard->sealed;
 }
 
@@ -188,12 +188,12 @@ static bool drop_learners(struct group *g)
     for (int i = 0; i < g->config.count; i++)
         if (g->config.member[i].role != PAXOS_LEARNER) c.member[c.count++] = g->config.member[i];
     if (c.count == g->config.count) return false;
-    if (may_change(g)) want(g, &c);
-    group_look_at(g, g->reconcile_at);
+    if (may_change(g)) request_config(g, &c);
+    group_schedule_tick(g, g->reconcile_at);
     return true;
 }
 
-static void toward_target(struct group *g)
+static void reconcile_members(struct group *g)
 {
     bool ready;
     if (!may_change(g)) return;
@@ -201,19 +201,19 @@ static void toward_target(struct group *g)
     struct paxos_config next = next_config(g, &ready);
     if (!ready || !is_safe(g, &next)) return;
     if (!same_members(&next, &g->config))
-        want(g, &next);
+        request_config(g, &next);
     else if (!is_target(g, g->node->identity.node))
         hand_over_to_target(g);
 }
 
 /* The map has a later configuration, of which this leader knows nothing: the group lost it, and was
  * recovered (unsafe_recovery.c). It makes one that is later still. */
-static bool overtake_map(struct group *g)
+static bool supersede_map_config(struct group *g)
 {
     const struct ring_group *r = &g->row;
     bool lost = g->shard->recovered_ms && r->config_position >= g->config_id.position &&
                 !same_members(&r->config, &g->config);
-    if (lost && may_change(g)) want(g, &g->config);
+    if (lost && may_change(g)) request_config(g, &g->config);
     return lost;
 }
 
@@ -221,24 +221,24 @@ static bool overtake_map(struct group *g)
 
 /* Nothing may stand above such an entry until it is applied, so writes wait; a flush goes ahead of
  * it, so that the one behind it, for which others wait, is small. */
-void reconcile_alone(struct group *g, void (*run)(void *ctx, struct view *v))
+void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct view *v))
 {
     struct node *n = g->node;
     struct shard *s = g->shard;
-    if (g->config_wanted.size || g->alone_at) return;
+    if (g->desired_config.size || g->reshape_position) return;
     if (!g->draining) {
-        if (space_flushing(s->space)) return;
-        if (space_recent_bytes(s->space) > ALONE_RECENT && group_flush(g)) return;
+        if (layers_flushing(s->layers)) return;
+        if (layers_memtable_bytes(s->layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX && group_flush(g)) return;
         g->draining = true;
         g->drain_since = n->now;
     }
     if (s->batch.size || !paxos_can_propose(g->px, 64)) return;
-    struct shard_task task = {.run = run, .ctx = g, .on_sealed = g->reopen};
-    uint64_t saw;
-    if (shard_evaluate(s, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &saw) !=
+    struct shard_task task = {.run = run, .ctx = g, .on_sealed = g->may_unseal};
+    uint64_t position;
+    if (shard_evaluate(s, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &position) !=
         SHARD_DONE)
         return;
-    g->alone_at = saw;
+    g->reshape_position = position;
     g->dirty = true;
     group_wake(g);
 }
@@ -250,84 +250,84 @@ static void run_split(void *ctx, struct view *v)
 }
 
 /* Who is prepared, or decided, is so in one group of this name (docs/internals/two-phase-commit.md). */
-static void toward_split(struct group *g)
+static void reconcile_split(struct group *g)
 {
-    if (g->alone_at || txn_quiet_in_turn(g)) reconcile_alone(g, run_split);
+    if (g->reshape_position || txn_drain_for_reshape(g)) reconcile_propose_exclusive(g, run_split);
 }
 
-static void drain_look(struct group *g)
+static void drain_tick(struct group *g)
 {
-    bool over = g->alone_at && g->shard->applied >= g->alone_at;
-    if (over) g->alone_at = 0, g->draining = false, txn_quiet_end(g);
-    if (!g->draining || g->alone_at || !group_due(g, g->drain_since + DRAIN_MAX)) return;
-    buf_clear(&g->config_wanted); /* it takes too long: writes first, then another try */
+    bool over = g->reshape_position && g->shard->applied >= g->reshape_position;
+    if (over) g->reshape_position = 0, g->draining = false, txn_drain_end(g);
+    if (!g->draining || g->reshape_position || !group_due(g, g->drain_since + DRAIN_MAX)) return;
+    buf_clear(&g->desired_config); /* it takes too long: writes first, then another try */
     g->draining = false;
     g->reconcile_at = g->node->now + DRAIN_MAX;
-    group_signal(g, CAUSE_ANY);
+    group_signal(g, WAIT_ANY_REASON);
 }
 
 /* ---- the whole ---- */
 
-static void tell_members(struct group *g)
+static void send_missing_creates(struct group *g)
 {
     for (int i = 0; i < g->config.count; i++) {
         struct group_peer *gp = group_peer(g, g->config.member[i].node);
-        if (gp && gp->heard && gp->replica != g->config.member[i].replica) replica_tell(g, gp);
-        if (gp && !gp->heard) replica_tell(g, gp);
+        if (gp && gp->reported_at && gp->replica != g->config.member[i].replica) replica_send_create(g, gp);
+        if (gp && !gp->reported_at) replica_send_create(g, gp);
     }
 }
 
-static bool child_is_born(const struct group *g)
+static bool split_child_exists(const struct group *g)
 {
-    const struct group *child = group_named(g->node, g->row.split_id);
+    const struct group *child = group_find(g->node, g->row.split_id);
     return g->row.split_id && g->slot_hi == g->row.split_at && child && child->px;
 }
 
 /* A group that was born on too few of its members, for one jumped over the split by a snapshot and
  * another is away, has nobody to lead it: so whoever is there tells the others. */
-static void look_unleading(struct group *g)
+static void follower_tick(struct group *g)
 {
     if (g->broken || !group_due(g, g->reconcile_at)) return;
-    g->reconcile_at = g->node->now + LOOK_EVERY;
-    if (!paxos_leader(g->px) && paxos_is_voter(g->px)) tell_members(g);
+    g->reconcile_at = g->node->now + ACTIVE_EVERY;
+    if (!paxos_leader(g->px) && paxos_is_voter(g->px)) send_missing_creates(g);
     if (g->node->ring.epoch) (void)merge_report(g);
-    group_free_dead_ballot(g);
+    group_release_dead_ballot(g);
 }
 
 /* From what the map has, or wants. */
-static bool differs(const struct group *g)
+static bool differs_from_map(const struct group *g)
 {
-    return ring_group_changes(&g->row) || g->shard->sealed || g->draining || !paxos_leader(g->px) ||
+    return ring_group_is_changing(&g->row) || g->shard->sealed || g->draining || !paxos_leader(g->px) ||
            g->config_id.position != g->row.config_position;
 }
 
 void reconcile(struct group *g)
 {
     struct node *n = g->node;
-    group_look_at(g, n->now + (differs(g) ? LOOK_EVERY : COMPARE_EVERY));
-    if (!g->leading) look_unleading(g);
+    group_schedule_tick(g, n->now + (differs_from_map(g) ? ACTIVE_EVERY : IDLE_EVERY));
+    if (!g->leading) follower_tick(g);
     if (!g->leading || g->broken) return;
-    drain_look(g);
-    if (!group_due(g, g->reconcile_at) || cut_holds(g)) return;
-    g->reconcile_at = n->now + LOOK_EVERY;
-    tell_members(g);
+    drain_tick(g);
+    if (!group_due(g, g->reconcile_at) || group_is_frozen(g)) return;
+    g->reconcile_at = n->now + ACTIVE_EVERY;
+    send_missing_creates(g);
     if (!n->ring.epoch || g->row.state == RING_GROUP_FREE) return;
-    bool reached = g->row.target_count && ring_group_reached(&g->row, &g->config);
-    if (!g->asking && child_is_born(g))
-        reconcile_ask(g, "BORN", (uint64_t[]){g->id, g->slot_hi}, 2, reconcile_told);
-    else if (!g->asking && (g->row.config_position < g->config_id.position || reached) &&
+    bool reached = g->row.target_count && ring_group_target_reached(&g->row, &g->config);
+    if (!g->meta_request_pending && split_child_exists(g))
+        reconcile_send(g, "BORN", (uint64_t[]){g->id, g->slot_hi}, 2, reconcile_on_reply);
+    else if (!g->meta_request_pending && (g->row.config_position < g->config_id.position || reached) &&
              may_report(g))
-        report(g);
+        report_config(g);
     if (g->shard->sealed)
         merge_reconcile(g);
-    else if (overtake_map(g))
+    else if (supersede_map_config(g))
         return;
     else if (g->row.target_count)
-        toward_target(g);
+        reconcile_members(g);
     else if (drop_learners(g))
         return;
     else if (g->row.split_id && g->slot_hi > g->row.split_at)
-        toward_split(g);
+        reconcile_split(g);
     else
         merge_reconcile(g);
 }

@@ -10,7 +10,7 @@
 
 #include <stdio.h>
 
-#define TELL_EVERY (250 * MS)
+#define CREATE_EVERY (250 * MS)
 
 /* ---- at start ---- */
 
@@ -33,12 +33,12 @@ static void open_record(void *ctx, const struct shard_record *r)
         o->failed = true;
         return;
     }
-    struct group *g = group_at(o->n, r->group);
+    struct group *g = group_get_or_create(o->n, r->group);
     if (r->state == SHARD_DEAD)
         g->tombstone = r->replica;
     else
         o->failed = !group_open(g, r, o->error, o->error_size);
-    if (g->px && !o->failed) group_tell(g, NODE_REPLICA_OPENED);
+    if (g->px && !o->failed) group_notify_checker(g, NODE_REPLICA_OPENED);
 }
 
 static bool open_all(struct node *n, uint32_t *records, char *error, size_t error_size)
@@ -50,9 +50,9 @@ static bool open_all(struct node *n, uint32_t *records, char *error, size_t erro
 }
 
 /* The first replicas of a founding node: all groups that founding puts here, in one batch. */
-static bool found_all(struct node *n, char *error, size_t error_size)
+static bool create_initial_replicas(struct node *n, char *error, size_t error_size)
 {
-    struct shard_birth *b = mem_zalloc((n->group_count + 1) * sizeof *b);
+    struct shard_record_update *b = mem_zalloc((n->group_count + 1) * sizeof *b);
     struct buf *config = mem_zalloc((n->group_count + 1) * sizeof *config);
     uint32_t count = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -60,13 +60,13 @@ static bool found_all(struct node *n, char *error, size_t error_size)
         int at = paxos_config_member(&row->config, n->identity.node);
         if (row->state != RING_GROUP_SERVING || at < 0) continue;
         paxos_config_encode(&row->config, &config[count]);
-        b[count] = (struct shard_birth){.record = {.group = i,
+        b[count] = (struct shard_record_update){.record = {.group = i,
                                                    .state = SHARD_LIVE,
                                                    .replica = row->config.member[at].replica,
                                                    .slot_lo = row->slot_lo,
                                                    .slot_hi = row->slot_hi,
                                                    .applied = n->config.age.counters,
-                                                   .trail = {SHARD_ORIGIN, 0},
+                                                   .checksum = {STATE_CHECKSUM_BOOTSTRAP, 0},
                                                    .config = buf_bytes(&config[count])}};
         count++;
     }
@@ -81,7 +81,7 @@ static bool found_all(struct node *n, char *error, size_t error_size)
 }
 
 /* Does founding put anything here? With more nodes than a group has replicas, not everywhere. */
-static bool found_any(const struct node *n)
+static bool has_initial_replicas(const struct node *n)
 {
     for (uint32_t i = 0; i < n->identity.groups; i++)
         for (uint32_t r = 0; r < n->identity.replicas; r++)
@@ -98,45 +98,45 @@ static void count_file(void *ctx, const char *name)
 bool replicas_open(struct node *n, char *error, size_t error_size)
 {
     uint32_t records;
-    int logs = 0;
+    int wal_files = 0;
     if (!open_all(n, &records, error, error_size)) return false;
-    if (records || !n->identity.node_count || !found_any(n)) return true;
-    (void)io_file_list(n->io, "log-", count_file, &logs);
-    if (logs) {
+    if (records || !n->identity.node_count || !has_initial_replicas(n)) return true;
+    (void)io_file_list(n->io, "log-", count_file, &wal_files);
+    if (wal_files) {
         snprintf(
             error, error_size,
             "the data directory has a log but its store is empty or missing; bring it back, or "
             "let this node join anew with an empty directory");
         return false;
     }
-    return found_all(n, error, error_size) && open_all(n, &records, error, error_size);
+    return create_initial_replicas(n, error, error_size) && open_all(n, &records, error, error_size);
 }
 
 /* ---- birth ---- */
 
-struct birth {
+struct replica_creation {
     struct group *group;
     struct shard_record record;
     struct buf config;
 };
 
-void replica_forget_birth(struct group *g)
+void replica_free_creation(struct group *g)
 {
-    if (!g->birth) return;
-    buf_deinit(&g->birth->config);
-    mem_free(g->birth);
-    g->birth = NULL;
+    if (!g->creation) return;
+    buf_deinit(&g->creation->config);
+    mem_free(g->creation);
+    g->creation = NULL;
 }
 
-static void born_done(void *ctx, int error)
+static void on_created(void *ctx, int error)
 {
-    struct birth *b = ctx;
+    struct replica_creation *b = ctx;
     struct group *g = b->group;
     struct node *n = g->node;
     g->writing = NULL;
     char why[200] = "";
-    node_begin(n);
-    g->bearing = false;
+    node_begin_event(n);
+    g->lifecycle_pending = false;
     if (error) {
         node_log(n, LOG_LEVEL_ERROR,
                  "group %u: a replica cannot be made here: %s; its leader will ask again", g->id,
@@ -146,21 +146,21 @@ static void born_done(void *ctx, int error)
         if (!group_open(g, &b->record, why, sizeof why)) {
             node_fatal(n, "%s", why);
         } else {
-            group_tell(g, NODE_REPLICA_BORN);
+            group_notify_checker(g, NODE_REPLICA_CREATED);
             group_start(g);
         }
         n->state_at = 0;
         trace_line("group %u: replica %u is born", g->id, g->replica);
     }
-    replica_forget_birth(g);
+    replica_free_creation(g);
 }
 
 static bool range_is_taken(struct node *n, const struct wire_create *w)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        bool here = g->px || g->dying || g->bearing;
-        if (g->shard && shard_unborn(g->shard)) return true; /* in the store the slots are one's */
+        bool here = g->px || g->dropping || g->lifecycle_pending;
+        if (g->shard && shard_has_unflushed_child(g->shard)) return true; /* in the store the slots are one's */
         if (here && i != w->group && g->slot_lo < w->slot_hi && w->slot_lo < g->slot_hi)
             return true;
     }
@@ -181,41 +181,41 @@ void replica_on_create(struct peer *p, struct bytes payload)
         n->stats.bad_frames++;
         return;
     }
-    struct group *g = group_at(n, w.group);
-    bool died = w.replica <= g->tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
-    if (!n->taking_part || g->bearing || g->dying || died || w.replica <= g->replica) return;
+    struct group *g = group_get_or_create(n, w.group);
+    bool tombstoned = w.replica <= g->tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
+    if (!n->active || g->lifecycle_pending || g->dropping || tombstoned || w.replica <= g->replica) return;
     if (g->px) { /* an earlier replica, which the new one replaces */
         replica_drop(g);
         return;
     }
     if (range_is_taken(n, &w)) return;
-    struct birth *b = mem_zalloc(sizeof *b);
+    struct replica_creation *b = mem_zalloc(sizeof *b);
     b->group = g;
     buf_append_bytes(&b->config, w.config);
     b->record =
         (struct shard_record){.group = w.group,
-                              .state = MUTANT(MUTANT_BORN_LIVE) ? SHARD_LIVE : SHARD_INSTALLING,
+                              .state = MUTANT(MUTANT_NEW_REPLICA_SKIPS_SNAPSHOT) ? SHARD_LIVE : SHARD_INSTALLING,
                               .replica = w.replica,
                               .slot_lo = w.slot_lo,
                               .slot_hi = w.slot_hi,
                               .config_id = w.config_id,
                               .config = buf_bytes(&b->config)};
-    g->bearing = true;
+    g->lifecycle_pending = true;
     g->slot_lo = w.slot_lo;
     g->slot_hi = w.slot_hi;
-    g->birth = b;
+    g->creation = b;
     g->writing = shard_write_records(n->io, n->config.engine,
-                                     &(struct shard_birth){.record = b->record, .wipe_data = true},
-                                     1, born_done, b);
+                                     &(struct shard_record_update){.record = b->record, .wipe_data = true},
+                                     1, on_created, b);
 }
 
-void replica_tell(struct group *g, struct group_peer *gp)
+void replica_send_create(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     struct buf *out, config = {0};
-    group_look_at(g, n->now + TELL_EVERY);
-    if (!group_due(g, gp->told_at + TELL_EVERY) || !(out = peer_out(n, gp->node))) return;
-    gp->told_at = n->now;
+    group_schedule_tick(g, n->now + CREATE_EVERY);
+    if (!group_due(g, gp->create_sent_at + CREATE_EVERY) || !(out = peer_out(n, gp->node))) return;
+    gp->create_sent_at = n->now;
     uint16_t replica = group_replica_on(g, gp->node);
     paxos_config_encode(&g->config, &config);
     wire_put_create(out, &(struct wire_create){.group = g->id,
@@ -238,34 +238,34 @@ static bool has_replica(struct bytes config, uint16_t replica)
 
 /* The upper half of a split, whose record is durable now. Whoever leads the lower half knows that
  * both are there, and tries first. */
-void replica_born(void *ctx, struct shard *s, const struct shard_record *newborn)
+void replica_on_split_child(void *ctx, struct shard *s, const struct shard_record *child)
 {
     struct group *parent = ctx;
     struct node *n = parent->node;
     char why[200] = "";
     (void)s;
-    node_begin(n);
-    struct group *g = group_at(n, newborn->group);
-    if (g->px || g->bearing || newborn->replica <= g->tombstone) return;
-    if (!has_replica(newborn->config,
-                     newborn->replica)) { /* its parent's is older than the split */
-        g->replica = newborn->replica;
-        g->slot_lo = newborn->slot_lo;
-        g->slot_hi = newborn->slot_hi;
-        g->dying = true;
-        group_busy(g);
+    node_begin_event(n);
+    struct group *g = group_get_or_create(n, child->group);
+    if (g->px || g->lifecycle_pending || child->replica <= g->tombstone) return;
+    if (!has_replica(child->config,
+                     child->replica)) { /* its parent's is older than the split */
+        g->replica = child->replica;
+        g->slot_lo = child->slot_lo;
+        g->slot_hi = child->slot_hi;
+        g->dropping = true;
+        group_mark_active(g);
         return;
     }
-    if (!group_open(g, newborn, why, sizeof why)) {
+    if (!group_open(g, child, why, sizeof why)) {
         node_fatal(n, "%s", why);
         return;
     }
-    group_tell(g, NODE_REPLICA_SPLIT);
+    group_notify_checker(g, NODE_REPLICA_SPLIT);
     group_start(g);
-    if (parent->doubt) group_rebuild(g, parent->doubt_why); /* it has the same data */
+    if (parent->suspect) group_rebuild(g, parent->suspect_reason); /* it has the same data */
     if (parent->leading) group_step(g, &(struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
     n->state_at = 0;
-    ring_route(n);
+    groups_update_routes(n);
     trace_line("group %u: born of group %u", g->id, parent->id);
 }
 
@@ -273,83 +273,83 @@ void replica_born(void *ctx, struct shard *s, const struct shard_record *newborn
 
 void replica_drop(struct group *g)
 {
-    if (g->dying) return;
+    if (g->dropping) return;
     group_log(g->node, g->id, GROUP_EVENT_DROPPED, "replica %u leaves this node", g->replica);
     transfer_end(g);
     group_stop(g);
     pins_drop(g);
-    g->dying = true;
-    group_busy(g);
+    g->dropping = true;
+    group_mark_active(g);
     g->leader_hint = 0;
-    ring_route(g->node);
+    groups_update_routes(g->node);
 }
 
-void replica_yield(struct group *g, struct group *heir, uint64_t at)
+void replica_merge_into(struct group *g, struct group *merged_into, uint64_t at)
 {
-    group_tell(g, NODE_REPLICA_YIELDS);
+    group_notify_checker(g, NODE_REPLICA_MERGED);
     transfer_end(g);
     group_stop(g);
-    g->dying = true;
-    g->heir = heir;
-    g->heir_at = at;
+    g->dropping = true;
+    g->merged_into = merged_into;
+    g->merged_at = at;
     g->leader_hint = 0;
-    group_busy(g);
+    group_mark_active(g);
 }
 
-static void dead(struct group *g)
+static void finish_removal(struct group *g)
 {
     struct node *n = g->node;
-    group_tell(g, NODE_REPLICA_DROPPED);
+    group_notify_checker(g, NODE_REPLICA_DROPPED);
     g->tombstone = g->replica;
     g->replica = 0;
-    g->dying = false;
-    g->heir = NULL;
+    g->dropping = false;
+    g->merged_into = NULL;
     g->config = g->row.config;
     g->config_id = (struct paxos_id){0};
     g->slot_lo = g->row.slot_lo;
     g->slot_hi = g->row.slot_hi;
-    log_drop_group(n->log, g->id);
+    wal_drop_group(n->wal, g->id);
     n->state_at = 0;
     trace_line("group %u: replica %u is gone", g->id, g->tombstone);
 }
 
-static void died(void *ctx, int error)
+static void on_tombstone_written(void *ctx, int error)
 {
     struct group *g = ctx;
-    node_begin(g->node);
+    node_begin_event(g->node);
     g->writing = NULL;
-    g->bearing = false;
-    if (!error) dead(g); /* else it is tried again */
+    g->lifecycle_pending = false;
+    if (!error) finish_removal(g); /* else it is tried again */
 }
 
 /* Its data is the heir's, and its tombstone is written with the heir's record. Until then its log
  * is kept: a restart finds it as it was. */
-static void bury_with_heir(struct group *g)
+static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
     g->shard = NULL;
-    if (g->heir->shard->flushed >= g->heir_at || MUTANT(MUTANT_HEIR_UNFLUSHED)) dead(g);
+    if (g->merged_into->shard->flushed >= g->merged_at || MUTANT(MUTANT_MERGED_DROPPED_EARLY)) finish_removal(g);
 }
 
 static bool is_flushing(const struct group *g)
 {
-    return g->shard && space_flushing(g->shard->space);
+    return g->shard && layers_flushing(g->shard->layers);
 }
 
-static void bury(struct group *g)
+static void remove_replica(struct group *g)
 {
     struct node *n = g->node;
-    const struct group *heir = g->heir;
-    bool used = is_flushing(g) || g->learns || g->installing || (heir && is_flushing(heir));
-    if (used || g->bearing || n->now < g->flush_retry_at || group_is_heir(g)) return;
-    if (heir && !heir->dying) {
-        bury_with_heir(g);
+    const struct group *merged_into = g->merged_into;
+    bool used = is_flushing(g) || g->learns || g->installing || (merged_into && is_flushing(merged_into));
+    if (used || g->lifecycle_pending || n->now < g->flush_retry_at || group_has_unflushed_merge(g)) return;
+    if (merged_into && !merged_into->dropping) {
+        remove_merged(g);
         return;
     }
-    g->heir = NULL; /* which goes itself, before it has written down what it took over */
+    g->merged_into = NULL; /* which goes itself, before it has written down what it took over */
     shard_free(g->shard);
     g->shard = NULL;
-    g->bearing = true;
+    g->lifecycle_pending = true;
     g->flush_retry_at = n->now + 1000 * MS;
     struct shard_record r = {.group = g->id,
                              .state = SHARD_DEAD,
@@ -357,11 +357,11 @@ static void bury(struct group *g)
                              .slot_lo = g->slot_lo,
                              .slot_hi = g->slot_hi};
     g->writing = shard_write_records(
-        n->io, n->config.engine, &(struct shard_birth){.record = r, .wipe_data = true}, 1, died, g);
+        n->io, n->config.engine, &(struct shard_record_update){.record = r, .wipe_data = true}, 1, on_tombstone_written, g);
 }
 
 /* Its left neighbour here has yet to take it over. */
-static bool is_awaited(const struct group *g)
+static bool is_merge_pending(const struct group *g)
 {
     for (uint32_t i = 0; i < g->node->group_count; i++) {
         const struct group *left = g->node->group[i];
@@ -380,7 +380,7 @@ static bool is_removed(const struct group *g)
             if (g->config.member[i].replica == g->replica) return false;
         return true;
     }
-    if (ring_is_merged_away(&g->row)) return !is_awaited(g);
+    if (ring_is_merged_away(&g->row)) return !is_merge_pending(g);
     if (g->row.state != RING_GROUP_SERVING || g->row.config_position < g->config_id.position)
         return false;
     for (int i = 0; i < g->row.config.count; i++)
@@ -388,12 +388,12 @@ static bool is_removed(const struct group *g)
     return true;
 }
 
-void replica_look(struct group *g)
+void replica_lifecycle_tick(struct group *g)
 {
-    if (g->dying || (g->px && ring_is_merged_away(&g->row)))
-        group_busy(g); /* it waits for other groups */
-    if (g->dying)
-        bury(g);
+    if (g->dropping || (g->px && ring_is_merged_away(&g->row)))
+        group_mark_active(g); /* it waits for other groups */
+    if (g->dropping)
+        remove_replica(g);
     else if (g->px && is_removed(g))
         replica_drop(g);
 }

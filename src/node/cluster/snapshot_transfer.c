@@ -18,12 +18,12 @@
 
 #define WINDOW      4           /* chunks under way to one target */
 #define QUEUE_BYTES (16u << 20) /* that wait at the target, before it asks for no more */
-#define SENDING_MAX 2           /* snapshots that a node sends at once, and takes at once */
+#define TRANSFERS_MAX 2           /* snapshots that a node sends at once, and takes at once */
 #define BEGIN_EVERY (500 * MS)  /* an announcement without an answer is repeated */
-#define PROGRESS_MAX                                                                               \
+#define PROGRESS_TIMEOUT                                                                               \
     (30000 * MS) /* without any, a snapshot is given up: its log entries are held back */
 #define RETRY_AFTER (1000 * MS)
-#define SILENT_AFTER                                                                               \
+#define REQUEST_AGAIN_AFTER                                                                               \
     (2000 * MS) /* the target asks again: whoever leads now may know nothing of it */
 
 /* ---- the source ---- */
@@ -34,17 +34,17 @@ struct sending {
     struct snapshot_out *out;
     uint64_t id, position;
     uint64_t sent, acked; /* chunks */
-    uint64_t begin_at, answered_at, progress_at, next_at;
+    uint64_t begin_at, begin_acked_at, progress_at, next_at;
     uint64_t began_at, bytes;
     int percent;
-    bool answered, reading;
+    bool begin_acked, reading;
 };
 
 /* A leader may not serve yet: who lacks entries that the log has no more cannot accept its barrier,
  * and may be the one whose vote it needs. */
 static bool may_send(const struct group *g)
 {
-    if (MUTANT(MUTANT_SEND_WHEN_SERVING)) return g->leading;
+    if (MUTANT(MUTANT_SNAPSHOT_ONLY_WHEN_SERVING)) return g->leading;
     return g->px && g->shard && paxos_role(g->px) == PAXOS_LEADER;
 }
 
@@ -80,12 +80,12 @@ bool transfer_progress(struct group *g, uint16_t node, struct transfer_progress 
     return true;
 }
 
-static void say_begin(struct sending *s)
+static void send_begin(struct sending *s)
 {
     struct node *n = s->group->node;
     struct buf *out = peer_out(n, s->node);
     s->begin_at = n->now + BEGIN_EVERY;
-    s->answered = false;
+    s->begin_acked = false;
     if (!out) return;
     wire_put_snap(out, WIRE_SNAP_BEGIN,
                   &(struct wire_snap){.group = s->group->id,
@@ -106,7 +106,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
     struct sending *s = ctx;
     struct group *g = s->group;
     struct node *n = g->node;
-    node_begin(n);
+    node_begin_event(n);
     s->reading = false;
     struct buf *out = error ? NULL : peer_out_large(n, s->node);
     if (error) {
@@ -116,7 +116,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
             g->id, s->node);
         struct group_peer *gp = group_peer(g, s->node);
         if (gp) transfer_stop(g, gp);
-        (void)rebuild_unread(g);
+        (void)rebuild_on_read_error(g);
         return;
     }
     s->sent++;
@@ -139,7 +139,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
 static void pump(struct sending *s)
 {
     struct node *n = s->group->node;
-    if (!s->answered || s->reading || s->sent >= s->acked + WINDOW || n->now < s->next_at) return;
+    if (!s->begin_acked || s->reading || s->sent >= s->acked + WINDOW || n->now < s->next_at) return;
     if (snapshot_out_ended(s->out)) return;
     s->reading = true;
     snapshot_out_next(s->out, chunk_read, s);
@@ -149,17 +149,17 @@ static void pump(struct sending *s)
  * lacks it may have to learn from the witness's log: such a member comes first. */
 static bool witness_may_begin(struct group *g)
 {
-    return g->shard->flushed <= group_held(g, false);
+    return g->shard->flushed <= group_all_durable(g, false);
 }
 
 static void send_start(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     uint16_t replica = group_replica_on(g, gp->node);
-    if (n->sending_count >= SENDING_MAX || gp->replica != replica || n->now < gp->send_at ||
+    if (n->sending_count >= TRANSFERS_MAX || gp->replica != replica || n->now < gp->snapshot_retry_at ||
         !peer_out(n, gp->node))
         return;
-    uint64_t least = gp->doubted && gp->wants > gp->chosen ? gp->wants : gp->chosen;
+    uint64_t least = gp->suspect && gp->snapshot_position_min > gp->chosen ? gp->snapshot_position_min : gp->chosen;
     /* A sealed group's state is what it was, and is not flushed again (shard_flush). */
     if (g->shard->sealed && least > g->shard->sealed) least = g->shard->sealed;
     if (g->shard->flushed < least) { /* of no use to one that had more before it lost it */
@@ -179,30 +179,30 @@ static void send_start(struct group *g, struct group_peer *gp)
     s->position = snapshot_out_position(out);
     s->progress_at = s->began_at = n->now;
     gp->sending = s;
-    gp->behind = false;
+    gp->needs_snapshot = false;
     n->sending_count++;
     n->stats.snapshots_sent++;
     trace_line("group %u: snapshot of position %llu for node %u", g->id,
                (unsigned long long)s->position, s->node);
-    group_tell(g, NODE_REPLICA_SENDS);
-    say_begin(s);
+    group_notify_checker(g, NODE_REPLICA_SNAPSHOT_STARTED);
+    send_begin(s);
 }
 
-static void send_look(struct group *g, struct group_peer *gp)
+static void sender_tick(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     struct sending *s = gp->sending;
     const struct peer *p = n->peers[gp->node];
     if (!s) {
-        if (gp->behind) send_start(g, gp);
+        if (gp->needs_snapshot) send_start(g, gp);
         return;
     }
-    if (n->now > s->progress_at + PROGRESS_MAX || gp->replica != s->replica) {
+    if (n->now > s->progress_at + PROGRESS_TIMEOUT || gp->replica != s->replica) {
         transfer_stop(g, gp);
         return;
     }
-    bool broken = s->answered && p && p->up_since > s->answered_at;
-    if ((!s->answered && n->now >= s->begin_at) || (broken && !s->reading)) say_begin(s);
+    bool broken = s->begin_acked && p && p->up_since > s->begin_acked_at;
+    if ((!s->begin_acked && n->now >= s->begin_at) || (broken && !s->reading)) send_begin(s);
     pump(s);
 }
 
@@ -210,31 +210,31 @@ void transfer_on_ack(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
     struct wire_snap w;
-    struct group *g = wire_get_snap(payload, &w) ? group_named(n, w.group) : NULL;
+    struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
     struct group_peer *gp = g && g->px ? group_peer(g, p->id) : NULL;
     if (!gp || !may_send(g)) return;
     struct sending *s = gp->sending;
     if (!w.id) { /* it asks for one: it has nothing that the log could add to */
-        if (!s) group_peer_lags(g, gp);
-        if (s && s->answered && !s->reading) say_begin(s); /* what it said was lost (seed 90133) */
+        if (!s) group_peer_needs_snapshot(g, gp);
+        if (s && s->begin_acked && !s->reading) send_begin(s); /* what it said was lost (seed 90133) */
         return;
     }
     if (!s || s->id != w.id || w.sequence > s->sent) return;
     if (w.status == WIRE_SNAP_DONE && s->position > gp->chosen) gp->chosen = s->position;
     if (w.status == WIRE_SNAP_DONE || w.status == WIRE_SNAP_REFUSED) {
-        gp->send_at = n->now + RETRY_AFTER;
+        gp->snapshot_retry_at = n->now + RETRY_AFTER;
         transfer_stop(g, gp);
-        group_set_floor(g);
+        group_update_wal_floor(g);
         return;
     }
     s->progress_at = n->now;
     bool begun = w.status == WIRE_SNAP_BEGUN;
-    if (begun == s->answered) return; /* said twice, or of the connection that broke */
+    if (begun == s->begin_acked) return; /* said twice, or of the connection that broke */
     if (begun) {
         if (s->reading || !snapshot_out_seek(s->out, w.bytes)) return; /* announced again shortly */
-        s->answered = true;
-        s->answered_at = n->now;
-        if (w.bytes.size) group_tell(g, NODE_REPLICA_RESUMES);
+        s->begin_acked = true;
+        s->begin_acked_at = n->now;
+        if (w.bytes.size) group_notify_checker(g, NODE_REPLICA_SNAPSHOT_RESUMED);
         s->sent = s->acked = w.sequence;
     }
     if (w.sequence > s->acked) s->acked = w.sequence;
@@ -255,14 +255,14 @@ struct installing {
     uint16_t from;
     uint64_t id;
     uint64_t sequence; /* chunks taken */
-    uint64_t heard_at;
+    uint64_t received_at;
     struct list queue; /* chunks that wait for the one under way */
     uint32_t queued;
     size_t queued_bytes;
     bool begun, busy;
 };
 
-static void say_ack(struct group *g, uint16_t to, uint64_t id, uint64_t sequence, uint8_t status,
+static void send_ack(struct group *g, uint16_t to, uint64_t id, uint64_t sequence, uint8_t status,
                     struct bytes after)
 {
     struct buf *out = peer_out(g->node, to);
@@ -276,7 +276,7 @@ static void say_ack(struct group *g, uint16_t to, uint64_t id, uint64_t sequence
                                       .bytes = after});
 }
 
-static void queue_empty(struct installing *i)
+static void queue_clear(struct installing *i)
 {
     struct list *l;
     while ((l = list_pop(&i->queue))) {
@@ -296,7 +296,7 @@ static void install_end(struct group *g)
         snapshot_in_abandon(i->in);
     else if (i->in)
         snapshot_in_free(i->in);
-    queue_empty(i);
+    queue_clear(i);
     buf_deinit(&i->header);
     g->node->installing_count--;
     g->installing = NULL;
@@ -309,11 +309,11 @@ static void install_failed(struct installing *i, int error)
     node_log(g->node, LOG_LEVEL_ERROR,
              "group %u: a snapshot from node %u cannot be installed: %s; it is tried again", g->id,
              i->from, strerror(-error));
-    say_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_REFUSED, (struct bytes){0});
+    send_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_REFUSED, (struct bytes){0});
     install_end(g);
 }
 
-static void install_whole(struct installing *i)
+static void install_complete(struct installing *i)
 {
     struct group *g = i->group;
     struct node *n = g->node;
@@ -331,45 +331,45 @@ static void install_whole(struct installing *i)
         return;
     }
     group_installed(g, &config);
-    n->stats.snapshots_taken++;
+    n->stats.snapshots_received++;
     trace_line("group %u: snapshot of position %llu is installed", g->id,
                (unsigned long long)s->applied);
-    say_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_DONE, (struct bytes){0});
+    send_ack(g, i->from, i->id, i->sequence, WIRE_SNAP_DONE, (struct bytes){0});
     install_end(g);
 }
 
 static void install_finished(void *ctx, int error)
 {
     struct installing *i = ctx;
-    node_begin(i->group->node);
+    node_begin_event(i->group->node);
     i->busy = false;
     if (error)
         install_failed(i, error);
     else
-        install_whole(i);
+        install_complete(i);
 }
 
 /* How much of it came, or was taken, if much waits. */
-static void say_goes_on(struct installing *i)
+static void send_progress(struct installing *i)
 {
-    bool room = i->queued_bytes < QUEUE_BYTES;
-    say_ack(i->group, i->from, i->id, i->sequence + (room ? i->queued + i->busy : 0),
-            WIRE_SNAP_GOES_ON, (struct bytes){0});
+    bool has_space = i->queued_bytes < QUEUE_BYTES;
+    send_ack(i->group, i->from, i->id, i->sequence + (has_space ? i->queued + i->busy : 0),
+            WIRE_SNAP_CONTINUE, (struct bytes){0});
 }
 
 static void install_next(struct installing *i);
 
-static void chunk_taken(void *ctx, int error)
+static void on_chunk_ingested(void *ctx, int error)
 {
     struct installing *i = ctx;
-    node_begin(i->group->node);
+    node_begin_event(i->group->node);
     i->busy = false;
     if (error) {
         install_failed(i, error);
         return;
     }
     i->sequence++;
-    say_goes_on(i);
+    send_progress(i);
     install_next(i);
 }
 
@@ -377,7 +377,7 @@ static void install_next(struct installing *i)
 {
     struct list *l;
     if (i->busy) return;
-    if (snapshot_in_whole(i->in)) {
+    if (snapshot_in_complete(i->in)) {
         i->busy = true;
         snapshot_in_finish(i->in, install_finished, i);
     } else if ((l = list_pop(&i->queue))) {
@@ -385,7 +385,7 @@ static void install_next(struct installing *i)
         i->queued--;
         i->queued_bytes -= c->bytes.size;
         i->busy = true;
-        snapshot_in_chunk(i->in, c->bytes, chunk_taken, i);
+        snapshot_in_chunk(i->in, c->bytes, on_chunk_ingested, i);
         mem_free(c);
     }
 }
@@ -393,17 +393,17 @@ static void install_next(struct installing *i)
 static void install_begun(void *ctx, int error)
 {
     struct installing *i = ctx;
-    node_begin(i->group->node);
+    node_begin_event(i->group->node);
     i->busy = false;
     if (error) {
         install_failed(i, error);
         return;
     }
     i->begun = true;
-    if (snapshot_in_whole(i->in)) /* a witness */
+    if (snapshot_in_complete(i->in)) /* a witness */
         install_next(i);
     else
-        say_ack(i->group, i->from, i->id, 0, WIRE_SNAP_BEGUN, (struct bytes){0});
+        send_ack(i->group, i->from, i->id, 0, WIRE_SNAP_BEGUN, (struct bytes){0});
 }
 
 /* The shard goes first, once nothing uses it. */
@@ -412,8 +412,8 @@ static void install_start(struct installing *i)
     struct group *g = i->group;
     struct node *n = g->node;
     if (i->in || i->busy) return;
-    if (g->shard && space_flushing(g->shard->space)) return;
-    if (group_is_heir(g)) return; /* what it took over is written down first */
+    if (g->shard && layers_flushing(g->shard->layers)) return;
+    if (group_has_unflushed_merge(g)) return; /* what it took over is written down first */
     shard_free(g->shard);
     g->shard = NULL;
     i->busy = true;
@@ -426,7 +426,7 @@ static void install_start(struct installing *i)
                                                       .witness = n->identity.witness,
                                                       .header = buf_bytes(&i->header),
                                                       .watermark = paxos_chosen(g->px),
-                                                      .gather_bytes = 4 * n->config.snapshot_chunk,
+                                                      .ingest_bytes = 4 * n->config.snapshot_chunk,
                                                       .begun = install_begun,
                                                       .ctx = i});
     if (i->in) return;
@@ -436,15 +436,15 @@ static void install_start(struct installing *i)
 
 /* An announcement that is the one under way is answered with how far it is. Another one takes its
  * place when nothing of the old one is under way. */
-static bool answer_known(struct group *g, uint16_t from, uint64_t id)
+static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
 {
     struct installing *i = g->installing;
     if (!i) return false;
     if (i->id == id && i->from == from) {
-        i->heard_at = g->node->now;
-        queue_empty(i);
+        i->received_at = g->node->now;
+        queue_clear(i);
         if (i->begun && !i->busy)
-            say_ack(g, from, id, i->sequence, WIRE_SNAP_BEGUN, snapshot_in_after(i->in));
+            send_ack(g, from, id, i->sequence, WIRE_SNAP_BEGUN, snapshot_in_last_key(i->in));
         return true;
     }
     if (i->busy) return true;
@@ -457,32 +457,32 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     struct node *n = p->node;
     struct wire_snap w;
     struct shard_record r;
-    struct group *g = wire_get_snap(payload, &w) ? group_named(n, w.group) : NULL;
-    if (!g || !g->px || g->dying || g->damaged || w.replica != g->replica ||
-        answer_known(g, p->id, w.id))
+    struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
+    if (!g || !g->px || g->dropping || g->damaged || w.replica != g->replica ||
+        handle_repeated_begin(g, p->id, w.id))
         return;
     if (!snapshot_header_read(g->id, w.bytes, &r)) {
         n->stats.bad_frames++;
         return;
     }
     if (!paxos_installing(g->px) && r.applied <= paxos_chosen(g->px))
-        return say_ack(g, p->id, w.id, 0, WIRE_SNAP_DONE, (struct bytes){0});
+        return send_ack(g, p->id, w.id, 0, WIRE_SNAP_DONE, (struct bytes){0});
     /* What is here stays until it can be followed. And no sender waits for a place here: those that
      * have one may wait for the sender's. */
-    if (r.applied < paxos_chosen(g->px) || n->installing_count >= SENDING_MAX)
-        return say_ack(g, p->id, w.id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
+    if (r.applied < paxos_chosen(g->px) || n->installing_count >= TRANSFERS_MAX)
+        return send_ack(g, p->id, w.id, 0, WIRE_SNAP_REFUSED, (struct bytes){0});
     if (!paxos_installing(g->px)) group_install_begin(g);
     if (!paxos_installing(g->px)) return;
     struct installing *i = mem_zalloc(sizeof *i);
     i->group = g;
     i->from = p->id;
     i->id = w.id;
-    i->heard_at = n->now;
+    i->received_at = n->now;
     buf_append_bytes(&i->header, w.bytes);
     list_init(&i->queue);
     g->installing = i;
     n->installing_count++;
-    group_busy(g);
+    group_mark_active(g);
     install_start(i);
 }
 
@@ -490,10 +490,10 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
     struct wire_snap w;
-    struct group *g = wire_get_snap(payload, &w) ? group_named(n, w.group) : NULL;
+    struct group *g = wire_get_snap(payload, &w) ? group_find(n, w.group) : NULL;
     struct installing *i = g ? g->installing : NULL;
     if (!i || i->id != w.id || i->from != p->id || !i->begun) return;
-    i->heard_at = n->now;
+    i->received_at = n->now;
     if (w.sequence != i->sequence + i->queued + i->busy + 1) return; /* a gap: it will ask */
     if (i->queued_bytes > QUEUE_BYTES + WINDOW * (size_t)SNAPSHOT_CHUNK_MAX) return; /* unasked */
     struct chunk *c = mem_zalloc(sizeof *c);
@@ -502,7 +502,7 @@ void transfer_on_chunk(struct peer *p, struct bytes payload)
     i->queued++;
     i->queued_bytes += c->bytes.size;
     install_next(i);
-    if (i->queued_bytes < QUEUE_BYTES) say_goes_on(i);
+    if (i->queued_bytes < QUEUE_BYTES) send_progress(i);
 }
 
 /* ---- both ---- */
@@ -515,13 +515,13 @@ void transfer_end(struct group *g)
 }
 
 /* Nothing comes any more: from one that leads no more, soon; else it may just be slow. */
-static bool install_is_over(const struct installing *i, uint16_t leader)
+static bool install_timed_out(const struct installing *i, uint16_t leader)
 {
-    uint64_t patience = leader && leader != i->from ? RETRY_AFTER : PROGRESS_MAX;
-    return !i->busy && i->group->node->now > i->heard_at + patience;
+    uint64_t timeout = leader && leader != i->from ? RETRY_AFTER : PROGRESS_TIMEOUT;
+    return !i->busy && i->group->node->now > i->received_at + timeout;
 }
 
-static void install_look(struct group *g)
+static void install_tick(struct group *g)
 {
     struct node *n = g->node;
     struct installing *i = g->installing;
@@ -533,39 +533,39 @@ static void install_look(struct group *g)
     if (i) {
         install_start(i);
         i = g->installing;
-        if (i && install_is_over(i, leader)) install_end(g);
+        if (i && install_timed_out(i, leader)) install_end(g);
         i = g->installing;
-        if (i && n->now < i->heard_at + SILENT_AFTER) return;
+        if (i && n->now < i->received_at + REQUEST_AGAIN_AFTER) return;
     }
     /* Who was sending may lead no more, or have forgotten. One that still sends takes no notice. */
-    if (n->now < g->ask_at || !leader || leader == n->identity.node) return;
-    g->ask_at = n->now + RETRY_AFTER;
-    say_ack(g, leader, 0, 0, WIRE_SNAP_GOES_ON, (struct bytes){0});
+    if (n->now < g->snapshot_request_at || !leader || leader == n->identity.node) return;
+    g->snapshot_request_at = n->now + RETRY_AFTER;
+    send_ack(g, leader, 0, 0, WIRE_SNAP_CONTINUE, (struct bytes){0});
 }
 
 /* It may have led until a restart that was too quick for anybody to miss its node. Others learn of
  * that by its campaign; one that waits for a snapshot has none, and would be followed for ever. */
-static void free_followers(struct group *g)
+static void announce_not_leader(struct group *g)
 {
-    if (!g->node->taking_part || paxos_leader(g->px) || g->node->now < g->resign_at) return;
+    if (!g->node->active || paxos_leader(g->px) || g->node->now < g->resign_at) return;
     g->resign_at = g->node->now + BEGIN_EVERY;
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
 }
 
-void transfer_look(struct group *g)
+void transfer_tick(struct group *g)
 {
-    if (g->installing || paxos_installing(g->px) || g->transferring) group_busy(g);
-    if (paxos_installing(g->px)) free_followers(g);
-    if (g->installing || paxos_installing(g->px)) install_look(g);
+    if (g->installing || paxos_installing(g->px) || g->transferring) group_mark_active(g);
+    if (paxos_installing(g->px)) announce_not_leader(g);
+    if (g->installing || paxos_installing(g->px)) install_tick(g);
     if (!g->transferring) return;
     g->transferring = false;
     for (int i = 0; i < GROUP_PEERS; i++) {
         struct group_peer *gp = &g->peer[i];
         if (!may_send(g)) {
             transfer_stop(g, gp);
-            gp->behind = false;
+            gp->needs_snapshot = false;
         }
-        if (gp->node && (gp->behind || gp->sending)) send_look(g, gp);
-        g->transferring |= gp->behind || gp->sending;
+        if (gp->node && (gp->needs_snapshot || gp->sending)) sender_tick(g, gp);
+        g->transferring |= gp->needs_snapshot || gp->sending;
     }
 }

@@ -11,9 +11,9 @@
 #define HELLO_MAX     4096 /* bytes that a connection may make us keep before it said who it is */
 #define BACKOFF_FIRST (20 * MS)
 #define BACKOFF_MAX   (500 * MS)
-#define PEER_SILENCE  (1600 * MS)
-#define STATE_FULL    8
-#define REMOVED       "REMOVED " /* begins a refusal that is for good */
+#define PEER_TIMEOUT  (1600 * MS)
+#define STATE_FULL_EVERY    8
+#define PREFIX_REMOVED       "REMOVED " /* begins a refusal that is for good */
 
 /* The disk that node `id` is known by; 0: none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
@@ -32,31 +32,31 @@ static int64_t boot_ms(const struct node *n)
 }
 
 /* Everybody whom this node met in its life counts: clocks go on while nodes are silent. */
-static void clock_heard(struct peer *p, int64_t wall_ms)
+static void record_peer_clock(struct peer *p, int64_t wall_ms)
 {
     struct node *n = p->node;
     int64_t offset[NODE_NODES_MAX + 1];
     uint32_t count = 0;
     p->clock_ms = wall_ms - boot_ms(n);
     p->clock_known = true;
-    for (uint16_t i = 1; i <= n->node_max; i++)
+    for (uint16_t i = 1; i <= n->node_id_max; i++)
         if (n->peers[i] && n->peers[i]->clock_known) offset[count++] = n->peers[i]->clock_ms;
-    clock_compare(&n->clock, offset, count);
+    clock_update_median(&n->clock, offset, count);
 }
 
-static void say_hello(struct node *n, struct io_conn *c, uint16_t to)
+static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
 {
-    struct lives lives = n->identity.lives;
-    if (n->identity.past) lives = (struct lives){0};
+    struct incarnation_history lives = n->identity.history;
+    if (n->identity.rolled_back) lives = (struct incarnation_history){0};
     wire_put_hello(io_conn_out(c), &(struct wire_hello){.cluster = n->identity.cluster,
                                                         .node = n->identity.node,
                                                         .disk = n->identity.disk,
-                                                        .lives = lives,
-                                                        .log_end = n->log_end,
-                                                        .level = node_level_max(n),
+                                                        .history = lives,
+                                                        .wal_end = n->wal_end_at_open,
+                                                        .cluster_version = node_cluster_version_max(n),
                                                         .incarnation = n->identity.incarnation,
-                                                        .knows = disk_of(n, to),
-                                                        .wall_ms = clock_own(&n->clock, boot_ms(n)),
+                                                        .receiver_disk = disk_of(n, to),
+                                                        .wall_ms = clock_local(&n->clock, boot_ms(n)),
                                                         .peer = bytes_str(n->peer_address),
                                                         .client = bytes_str(n->listen),
                                                         .http = bytes_str(n->http),
@@ -83,17 +83,17 @@ static bool disk_is_known(const struct node *n, const struct wire_hello *h)
  * recorded it. Two lives of one node with different disks would need two such majorities; these
  * share a node, and it refuses the second (disk_is_known). Otherwise a node that lost its disk
  * could outvote what it had accepted, together with one that never met its earlier self. */
-static bool enough_know_me(const struct node *n)
+static bool majority_recorded_disk(const struct node *n)
 {
     int others = n->identity.node_count - 1, know = 0;
-    for (int i = 1; i <= n->identity.node_count; i++) know += n->peers[i] && n->peers[i]->knows_me;
+    for (int i = 1; i <= n->identity.node_count; i++) know += n->peers[i] && n->peers[i]->knows_my_disk;
     return know > others / 2;
 }
 
-static void found_if_complete(struct node *n)
+static void bootstrap_if_ready(struct node *n)
 {
-    if (n->identity.founded || n->identity.past || !past_is_noted(n) || !enough_know_me(n)) return;
-    n->identity.founded = true;
+    if (n->identity.bootstrapped || n->identity.rolled_back || !rollback_records_durable(n) || !majority_recorded_disk(n)) return;
+    n->identity.bootstrapped = true;
     int error = identity_save(n->io, &n->identity);
     if (error) {
         node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
@@ -101,7 +101,7 @@ static void found_if_complete(struct node *n)
     }
     node_log(n, LOG_LEVEL_INFO, "cluster of %u nodes founded; this is node %u",
              n->identity.node_count, n->identity.node);
-    node_take_part(n);
+    node_start_participating(n);
 }
 
 /* The disk that this id is known by was let go of for good: its node was removed, or given up when
@@ -109,16 +109,16 @@ static void found_if_complete(struct node *n)
 static bool is_removed(struct node *n, const struct wire_hello *h, char *text, size_t size)
 {
     const struct ring_node *row = &n->ring_node[h->node];
-    uint16_t heir = ring_heir(n, h->node);
-    if (row->disk != h->disk || (row->state != RING_NODE_REMOVED && !heir)) return false;
-    if (heir)
+    uint16_t replacement = node_replacement(n, h->node);
+    if (row->disk != h->disk || (row->state != RING_NODE_REMOVED && !replacement)) return false;
+    if (replacement)
         snprintf(text, size,
-                 REMOVED "node %u was given up when node %u joined at its address with another "
+                 PREFIX_REMOVED "node %u was given up when node %u joined at its address with another "
                          "data directory; this old one is not needed any more",
-                 h->node, heir);
+                 h->node, replacement);
     else
         snprintf(text, size,
-                 REMOVED "node %u was removed from the cluster; its data directory is not needed "
+                 PREFIX_REMOVED "node %u was removed from the cluster; its data directory is not needed "
                          "any more",
                  h->node);
     return true;
@@ -126,10 +126,10 @@ static bool is_removed(struct node *n, const struct wire_hello *h, char *text, s
 
 /* It may not know it, and may still hold what it was to drop. It believes the map, from a peer that
  * it knows. */
-static void say_removed(struct node *n, struct io_conn *c, uint16_t id, const char *text)
+static void send_removed(struct node *n, struct io_conn *c, uint16_t id, const char *text)
 {
     struct buf *out = io_conn_out(c);
-    say_hello(n, c, id);
+    send_hello(n, c, id);
     size_t begun = wire_begin(out, WIRE_RING);
     ring_put_rows(n, 0, out);
     wire_end(out, begun);
@@ -141,14 +141,14 @@ static struct peer *peer_new(struct node *n, uint16_t id);
 /* A node that the map here has not: it joined while this one was away, and may be the only one left
  * that both lives and can tell it the map. One that dials is believed that much; by the map's rows
  * its address is known, or that it was removed. */
-static struct peer *stranger(struct node *n, uint16_t id)
+static struct peer *add_unmapped_peer(struct node *n, uint16_t id)
 {
     if (n->ring_node[id].id) return NULL;
     return peer_new(n, id);
 }
 
 /* The id may have been removed from the cluster since its disk was lost; then it has no peer. */
-static void refuse_new_disk(struct node *n, struct io_conn *c, uint16_t id)
+static void reject_new_disk(struct node *n, struct io_conn *c, uint16_t id)
 {
     char text[280];
     snprintf(text, sizeof text,
@@ -172,7 +172,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
                  "same --found list?",
                  (unsigned long long)n->identity.cluster, (unsigned long long)h->cluster);
         wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
-        if (door_may_warn(n))
+        if (handshake_may_warn(n))
             node_log(n, LOG_LEVEL_WARN,
                      "refused %s: it is of another cluster (%016llx; this is %016llx)", c->peer,
                      (unsigned long long)h->cluster, (unsigned long long)n->identity.cluster);
@@ -191,29 +191,29 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     }
     struct peer *p = n->peers[h->node];
     if (is_removed(n, h, text, sizeof text)) {
-        say_removed(n, c, h->node, text);
+        send_removed(n, c, h->node, text);
         return NULL;
     }
-    if (!p && !c->user) p = stranger(n, h->node);
+    if (!p && !c->user) p = add_unmapped_peer(n, h->node);
     if (!disk_is_known(n, h)) {
-        refuse_new_disk(n, c, h->node);
+        reject_new_disk(n, c, h->node);
         return NULL;
     }
     if (!p) return NULL; /* it was removed; or not the one that was dialled */
-    if (n->ring.epoch && h->level < n->ring.level) {
-        wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_LEVEL);
+    if (n->ring.epoch && h->cluster_version < n->ring.cluster_version) {
+        wire_put_text(io_conn_out(c), WIRE_REFUSE, TEXT_VERSION_TOO_OLD);
         peer_warn(p, "refused: its version is older than the cluster's level", c->peer);
         return NULL;
     }
-    if (past_is(n, p, h)) {
-        past_refuse(n, c, p);
+    if (rollback_detect(n, p, h)) {
+        rollback_reject_peer(n, c, p);
         return NULL;
     }
-    past_note(n, p, h, disk_of(n, p->id));
-    if (h->knows == n->identity.disk) p->knows_me = true;
+    rollback_record_peer(n, p, h, disk_of(n, p->id));
+    if (h->receiver_disk == n->identity.disk) p->knows_my_disk = true;
     p->incarnation = h->incarnation;
-    p->level = h->level;
-    clock_heard(p, h->wall_ms);
+    p->cluster_version = h->cluster_version;
+    record_peer_clock(p, h->wall_ms);
     if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
     copy_text(p->client, sizeof p->client, h->client);
     copy_text(p->http, sizeof p->http, h->http);
@@ -229,27 +229,27 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     struct wire_state s;
     wire_get_report(&r, &p->report);
     p->report_at = n->now;
-    if (p->report.full) p->full_at = n->now;
-    clock_heard(p, p->report.wall_ms);
-    if (p->report.echo > p->said_at && p->report.echo <= n->now) p->said_at = p->report.echo;
-    ring_heard(p, p->report.epoch);
-    if (p->report.full) availability_forget(p);
-    while (reader_left(&r) && wire_get_state(&r, &s)) {
-        availability_note(p, s.group, s.leads);
+    if (p->report.complete) p->full_state_at = n->now;
+    record_peer_clock(p, p->report.wall_ms);
+    if (p->report.echo > p->state_valid_at && p->report.echo <= n->now) p->state_valid_at = p->report.echo;
+    ring_on_peer_epoch(p, p->report.epoch);
+    if (p->report.complete) availability_forget(p);
+    while (reader_remaining(&r) && wire_get_state(&r, &s)) {
+        availability_record(p, s.group, s.leads);
         if (s.group >= n->group_count) continue;
         struct group *g = n->group[s.group];
-        if (s.leads) driver_heard(n, p->id, &s);
+        if (s.leads) placement_driver_on_state(n, p->id, &s);
         if (g->px) {
             group_peer_state(g, p->id, &s);
         } else if (s.leads && g->leader_hint != p->id) { /* no replica here: this is how to know */
             g->leader_hint = p->id;
             n->leader_epoch++;
-            group_signal(g, CAUSE_ANY);
+            group_signal(g, WAIT_ANY_REASON);
         }
     }
 }
 
-static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struct value *whole)
+static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struct shared_buf *whole)
 {
     struct bytes message;
     uint32_t group;
@@ -257,19 +257,19 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
         n->stats.bad_frames++;
         return;
     }
-    if (n->taking_part) group_message(n->group[group], message, whole, p->id);
+    if (n->active) group_message(n->group[group], message, whole, p->id);
 }
 
 static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
 {
     struct lease_heartbeat hb;
     uint64_t synced;
-    if (!wire_get_heartbeat(payload, &hb, &synced) || !n->taking_part) return;
-    if (synced > p->synced) p->synced = synced;
-    p->beat_at = hb.t_send;
-    struct lease_answer a = lease_on_heartbeat(&n->leases, p->id, &hb, io_now(n->io));
+    if (!wire_get_heartbeat(payload, &hb, &synced) || !n->active) return;
+    if (synced > p->wal_synced) p->wal_synced = synced;
+    p->heartbeat_sent_at = hb.t_send;
+    struct lease_reply a = lease_on_heartbeat(&n->leases, p->id, &hb, io_now(n->io));
     struct buf *out = peer_out(n, p->id);
-    if (out) wire_put_answer(out, &a);
+    if (out) wire_put_heartbeat_reply(out, &a);
 }
 
 /* Its word ends only a node that never took part, or one that was removed: that is said of the disk
@@ -279,27 +279,27 @@ static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
 {
     char text[300];
     copy_text(text, sizeof text, payload);
-    if (strncmp(text, REMOVED, strlen(REMOVED)) == 0)
-        node_fatal(n, "%s", text + strlen(REMOVED));
-    else if (past_refused(n, p, text))
+    if (strncmp(text, PREFIX_REMOVED, strlen(PREFIX_REMOVED)) == 0)
+        node_fatal(n, "%s", text + strlen(PREFIX_REMOVED));
+    else if (rollback_on_rejected(n, p, text))
         return;
-    else if (n->identity.founded)
+    else if (n->identity.bootstrapped)
         peer_warn(p, text, p->address);
     else
         node_fatal(n, "node %u refused this one: %s", p->id, text);
 }
 
 static bool on_commands(struct node *n, struct peer *p, struct io_conn *c, struct bytes payload,
-                        struct value *whole)
+                        struct shared_buf *whole)
 {
     struct reader r = reader_of(payload);
     struct wire_command command;
-    while (reader_left(&r) && c == p->in && !n->dead) {
+    while (reader_remaining(&r) && c == p->in && !n->dead) {
         if (!wire_get_command(&r, &command, &n->scratch)) return false;
         if (command.args.count)
-            request_remote(p, c, &command, whole);
+            request_from_peer(p, c, &command, whole);
         else
-            room_told(p, &command);
+            credit_received(p, &command);
     }
     return c == p->in;
 }
@@ -308,9 +308,9 @@ static bool on_replies(struct peer *p, struct io_conn *c, struct bytes payload)
 {
     struct reader r = reader_of(payload);
     struct wire_reply reply;
-    while (reader_left(&r) && c == p->out) {
+    while (reader_remaining(&r) && c == p->out) {
         if (!wire_get_reply(&r, &reply)) return false;
-        request_replied(p, &reply);
+        request_on_reply(p, &reply);
     }
     return c == p->out;
 }
@@ -318,27 +318,27 @@ static bool on_replies(struct peer *p, struct io_conn *c, struct bytes payload)
 /* whole: what the payload lies in, if it may be kept; else NULL. False: the connection must be
  * closed. */
 static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
-                     struct bytes payload, struct value *whole)
+                     struct bytes payload, struct shared_buf *whole)
 {
-    struct lease_answer answer;
+    struct lease_reply lease_reply;
 
     switch (type) {
     case WIRE_HEARTBEAT: on_heartbeat(n, p, payload); return true;
-    case WIRE_ANSWER:
-        if (n->taking_part && wire_get_answer(payload, &answer))
-            lease_on_answer(&n->leases, p->id, &answer, io_now(n->io));
+    case WIRE_HEARTBEAT_REPLY:
+        if (n->active && wire_get_heartbeat_reply(payload, &lease_reply))
+            lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
         return true;
     case WIRE_STATE: on_state(n, p, payload); return true;
     case WIRE_PAXOS: on_paxos(n, p, payload, whole); return true;
-    case WIRE_RING_ASK: ring_on_ask(p, payload); return true;
+    case WIRE_RING_REQUEST: ring_on_request(p, payload); return true;
     case WIRE_RING: ring_on_rows(p, payload); return true;
     case WIRE_CREATE: replica_on_create(p, payload); return true;
     case WIRE_SNAP_BEGIN: transfer_on_begin(p, payload); return true;
     case WIRE_SNAP_CHUNK: transfer_on_chunk(p, payload); return true;
     case WIRE_SNAP_ACK: transfer_on_ack(p, payload); return true;
-    case WIRE_JOB: n->fleet->job_frame(p, payload); return true;
-    case WIRE_POST:
-        if (!n->fleet->post_frame(p, payload)) break;
+    case WIRE_JOB: n->cluster_hooks->job_frame(p, payload); return true;
+    case WIRE_PUBSUB:
+        if (!n->cluster_hooks->pubsub_frame(p, payload)) break;
         return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;
@@ -358,9 +358,9 @@ static struct peer *out_hello(struct node *n, struct io_conn *c, const struct wi
 
 /* As bulk_take. Who did not say yet who it is sends nothing in pieces. */
 static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, struct bytes *frame,
-                         struct value **whole)
+                         struct shared_buf **whole)
 {
-    if (p) return bulk_take(c == p->in ? &p->in_bulk : &p->out_bulk, in, frame, whole);
+    if (p) return chunker_receive(c == p->in ? &p->in_chunker : &p->out_chunker, in, frame, whole);
     size_t size = wire_frame_size(in);
     *whole = NULL;
     *frame = bytes_of(in.data, size == SIZE_MAX ? 0 : size);
@@ -369,17 +369,17 @@ static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, str
 
 /* A frame of somebody who has not said yet who it is; a HELLO sets *peer. False: the connection
  * must be closed. */
-static bool on_greeting(struct node *n, struct io_conn *c, uint8_t type, struct bytes payload,
+static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type, struct bytes payload,
                         struct peer **peer)
 {
     struct peer *dialled = c->user;
-    struct proof *proof = dialled ? &dialled->proof : door_proof(n, c);
+    struct peer_auth *auth = dialled ? &dialled->auth : handshake_auth_of(n, c);
     struct wire_hello h;
-    if (proof->state != PROOF_DONE || type == WIRE_PROOF) {
-        proof_step(proof, type, payload, io_conn_out(c));
-        if (proof->state == PROOF_DONE && dialled) say_hello(n, c, dialled->id);
-        if (proof->state != PROOF_FAILED) return true;
-        dialled ? peer_warn(dialled, TEXT_SECRET, dialled->address) : door_refuse(n, c);
+    if (auth->state != PEER_AUTH_DONE || type == WIRE_AUTH) {
+        peer_auth_step(auth, type, payload, io_conn_out(c));
+        if (auth->state == PEER_AUTH_DONE && dialled) send_hello(n, c, dialled->id);
+        if (auth->state != PEER_AUTH_FAILED) return true;
+        dialled ? peer_warn(dialled, TEXT_SECRET_MISMATCH, dialled->address) : handshake_reject(n, c);
     } else if (type == WIRE_HELLO && wire_get_hello(payload, &h)) {
         *peer = (dialled ? out_hello : in_hello)(n, c, &h);
     } else if (type == WIRE_JOIN && !dialled) {
@@ -397,7 +397,7 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
     size_t done = 0;
     while (done < in.size && !n->dead) {
         struct bytes rest = bytes_of(in.data + done, in.size - done), frame, payload;
-        struct value *whole;
+        struct shared_buf *whole;
         size_t size = next_frame(*peer, c, rest, &frame, &whole);
         uint8_t type;
         if (size == 0) break;
@@ -405,14 +405,14 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
             done += size;
             continue;
         }
-        io_doing(n->io, "taking a peer's frame", UINT32_MAX);
+        io_set_activity(n->io, "taking a peer's frame", UINT32_MAX);
         bool good = size != SIZE_MAX && wire_open(frame, &type, &payload);
         if (!good)
             n->stats.bad_frames++;
         else
             good = *peer ? on_frame(n, *peer, c, type, payload, whole)
-                         : on_greeting(n, c, type, payload, peer);
-        value_release(whole);
+                         : on_handshake_frame(n, c, type, payload, peer);
+        shared_buf_release(whole);
         if (!good) return SIZE_MAX;
         done += size;
     }
@@ -420,30 +420,30 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
 }
 
 /* Nothing is said to a node, or taken from it, before what it said of itself is on disk here. */
-static void greet(struct peer *p)
+static void finish_handshake(struct peer *p)
 {
     struct node *n = p->node;
-    if (!past_is_noted(n)) return;
-    if (p->in_waits && p->in) {
-        say_hello(n, p->in, p->id);
-        if (!p->address[0]) ring_put_ask(n, io_conn_out(p->in));
+    if (!rollback_records_durable(n)) return;
+    if (p->in_hello_pending && p->in) {
+        send_hello(n, p->in, p->id);
+        if (!p->address[0]) ring_put_request(n, io_conn_out(p->in));
     }
-    if (p->out_waits && p->out) {
+    if (p->out_hello_pending && p->out) {
         p->out_ready = true;
-        p->up_since = p->heard_at = n->now;
-        p->told_at = 0;
+        p->up_since = p->last_received_at = n->now;
+        p->state_sent_at = 0;
         n->state_at = 0;
         p->backoff = 0;
-        for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], CAUSE_ANY);
+        for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
     }
-    p->in_waits = p->out_waits = false;
-    found_if_complete(n);
+    p->in_hello_pending = p->out_hello_pending = false;
+    bootstrap_if_ready(n);
 }
 
-void peers_noted(struct node *n)
+void peers_on_records_durable(struct node *n)
 {
-    for (int i = 1; i <= n->node_max && !n->dead; i++)
-        if (n->peers[i] && (n->peers[i]->in_waits || n->peers[i]->out_waits)) greet(n->peers[i]);
+    for (int i = 1; i <= n->node_id_max && !n->dead; i++)
+        if (n->peers[i] && (n->peers[i]->in_hello_pending || n->peers[i]->out_hello_pending)) finish_handshake(n->peers[i]);
 }
 
 /* ---- connections that others dialled ---- */
@@ -453,11 +453,11 @@ void peers_noted(struct node *n)
 static void in_lost(struct peer *p)
 {
     request_conn_lost(p->node, p->in);
-    p->node->fleet->peer_lost(p);
+    p->node->cluster_hooks->peer_lost(p);
     availability_forget(p);
     buf_clear(&p->replies);
     buf_clear(&p->in_frames);
-    bulk_reset(&p->in_bulk);
+    chunker_reset(&p->in_chunker);
 }
 
 static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wire_hello *h)
@@ -470,19 +470,19 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
         io_conn_close(p->in, false);
     }
     p->in = c;
-    door_left(n, c);
+    handshake_remove(n, c);
     io_conn_set_user(c, p);
     io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
-    p->in_waits = true;
-    greet(p);
+    p->in_hello_pending = true;
+    finish_handshake(p);
     return p;
 }
 
 static void in_opened(void *ctx, struct io_conn *c)
 {
-    node_begin(ctx);
+    node_begin_event(ctx);
     io_conn_set_limit(c, HELLO_MAX);
-    door_came(ctx, c);
+    handshake_accept(ctx, c);
 }
 
 static void in_closed(void *ctx, struct io_conn *c, int error)
@@ -490,8 +490,8 @@ static void in_closed(void *ctx, struct io_conn *c, int error)
     struct node *n = ctx;
     struct peer *p = c->user;
     (void)error;
-    node_begin(n);
-    door_left(n, c);
+    node_begin_event(n);
+    handshake_remove(n, c);
     join_conn_lost(n, c);
     if (!p || p->in != c) return;
     in_lost(p);
@@ -502,9 +502,9 @@ static size_t in_data(void *ctx, struct io_conn *c, struct bytes in)
 {
     struct node *n = ctx;
     struct peer *p = c->user;
-    node_begin(n);
+    node_begin_event(n);
     size_t done = take_frames(n, c, in, &p);
-    if (p) p->heard_at = n->now;
+    if (p) p->last_received_at = n->now;
     if (done != SIZE_MAX) return done;
     if (!n->dead) {
         in_closed(n, c, 0);
@@ -513,7 +513,7 @@ static size_t in_data(void *ctx, struct io_conn *c, struct bytes in)
     return in.size;
 }
 
-static void in_hang_up(struct peer *p)
+static void in_disconnect(struct peer *p)
 {
     struct io_conn *c = p->in;
     if (!c) return;
@@ -526,7 +526,7 @@ static void in_drained(void *ctx, struct io_conn *c)
 {
     struct peer *p = c->user;
     (void)ctx;
-    if (p && p->in == c) bulk_move(&p->in_bulk, c);
+    if (p && p->in == c) chunker_flush(&p->in_chunker, c);
 }
 
 const struct io_handler peer_in_handler = {
@@ -539,11 +539,11 @@ static void out_down(struct peer *p)
     struct node *n = p->node;
     p->out = NULL;
     p->watch.error = 0;
-    p->out_ready = p->out_waits = false;
+    p->out_ready = p->out_hello_pending = false;
     buf_clear(&p->commands);
     buf_clear(&p->out_frames);
-    p->unhurried = 0;
-    bulk_reset(&p->out_bulk);
+    p->lazy_bytes = 0;
+    chunker_reset(&p->out_chunker);
     p->backoff = p->backoff ? p->backoff * 2 : BACKOFF_FIRST;
     if (p->backoff > BACKOFF_MAX) p->backoff = BACKOFF_MAX;
     p->dial_at = n->now + p->backoff / 2 + io_random(n->io) % (p->backoff / 2);
@@ -560,16 +560,16 @@ static struct peer *out_hello(struct node *n, struct io_conn *c, const struct wi
 {
     struct peer *p = hello_check(n, c, h), *dialled = c->user;
     if (!p || p != dialled) return NULL;
-    p->out_waits = true;
-    greet(p);
+    p->out_hello_pending = true;
+    finish_handshake(p);
     return p;
 }
 
 static size_t out_data(void *ctx, struct io_conn *c, struct bytes in)
 {
-    struct peer *p = ctx, *at = p->out_ready || p->out_waits ? p : NULL;
+    struct peer *p = ctx, *at = p->out_ready || p->out_hello_pending ? p : NULL;
     struct node *n = p->node;
-    node_begin(n);
+    node_begin_event(n);
     size_t done = take_frames(n, c, in, &at);
     if (done != SIZE_MAX) return done;
     if (!n->dead) {
@@ -583,7 +583,7 @@ static void out_closed(void *ctx, struct io_conn *c, int error)
 {
     struct peer *p = ctx;
     (void)c;
-    node_begin(p->node);
+    node_begin_event(p->node);
     out_down(p);
     p->watch.error = error ? -error : -1;
 }
@@ -591,16 +591,16 @@ static void out_closed(void *ctx, struct io_conn *c, int error)
 static void out_drained(void *ctx, struct io_conn *c)
 {
     struct peer *p = ctx;
-    bulk_move(&p->out_bulk, c);
+    chunker_flush(&p->out_chunker, c);
 }
 
 static const struct io_handler peer_out_handler = {
     .opened = out_opened, .data = out_data, .drained = out_drained, .closed = out_closed};
 
 /* An address of those that this node was started with, but its own; false: there is none. */
-static bool hint(struct node *n, char *out, size_t size)
+static bool pick_seed_address(struct node *n, char *out, size_t size)
 {
-    const char *list = n->config.found ? n->config.found : n->config.join;
+    const char *list = n->config.initial_cluster ? n->config.initial_cluster : n->config.join;
     uint32_t count = 0;
     for (const char *at = list; at && *at; at += *at == ',') {
         size_t length = strcspn(at, ",");
@@ -618,10 +618,10 @@ static void dial(struct peer *p)
 {
     struct node *n = p->node;
     char address[sizeof p->address];
-    bool alone = true;
-    for (int i = 1; i <= n->node_max; i++)
-        if (n->peers[i] && (n->peers[i]->out_ready || n->peers[i]->in)) alone = false;
-    if (!alone || io_random(n->io) % 2 || !hint(n, address, sizeof address))
+    bool isolated = true;
+    for (int i = 1; i <= n->node_id_max; i++)
+        if (n->peers[i] && (n->peers[i]->out_ready || n->peers[i]->in)) isolated = false;
+    if (!isolated || io_random(n->io) % 2 || !pick_seed_address(n, address, sizeof address))
         copy_text(address, sizeof address, bytes_str(p->address));
     p->out = io_connect(n->io, address, &peer_out_handler, p);
     if (!p->out) {
@@ -630,8 +630,8 @@ static void dial(struct peer *p)
     }
     io_conn_set_user(p->out, p);
     p->dial_at = n->now + 1000 * MS; /* a connect that hangs is given up (below) */
-    door_prove(n, p->out, &p->proof, true);
-    if (p->proof.state == PROOF_DONE) say_hello(n, p->out, p->id);
+    handshake_begin_auth(n, p->out, &p->auth, true);
+    if (p->auth.state == PEER_AUTH_DONE) send_hello(n, p->out, p->id);
 }
 
 /* ---- the turn ---- */
@@ -645,45 +645,45 @@ static void state_of(struct group *g, struct wire_state *s)
     s->replica = g->replica;
     s->chosen = group_durable_chosen(g);
     s->flushed = group_flushed(g);
-    s->log_first = log_first(g->node->log, g->id);
+    s->log_first = wal_first(g->node->wal, g->id);
     s->leads = group_serves(g);
-    s->surely = s->leads && paxos_lease_end(g->px) > io_now(g->node->io);
-    s->doubted = g->doubt != GROUP_SURE || (!g->shard && paxos_is_voter(g->px));
+    s->has_lease = s->leads && paxos_lease_end(g->px) > io_now(g->node->io);
+    s->suspect = g->suspect != REPLICA_HEALTHY || (!g->shard && paxos_is_voter(g->px));
     if (!g->shard) return;
     s->applied = g->shard->applied;
-    s->origin = g->shard->trail.origin;
-    s->sum = g->shard->trail.sum;
-    if (!shard_trail_at(g->shard, s->applied / SHARD_MARK_EVERY * SHARD_MARK_EVERY, &s->mark))
-        s->mark = 0;
+    s->checksum_origin = g->shard->checksum.origin;
+    s->checksum = g->shard->checksum.sum;
+    if (!shard_checksum_at(g->shard, s->applied / SHARD_CHECKPOINT_INTERVAL * SHARD_CHECKPOINT_INTERVAL, &s->checkpoint_checksum))
+        s->checkpoint_checksum = 0;
     s->keys = (uint64_t)g->shard->keys;
     s->load = g->load_rate;
 }
 
 /* It was told nothing on its connection yet, and so is told all at once. */
-static bool is_fresh(const struct peer *p)
+static bool needs_full_state(const struct peer *p)
 {
-    return p->out_ready && p->told_at < p->up_since;
+    return p->out_ready && p->state_sent_at < p->up_since;
 }
 
 /* How far the groups here are. A row that says what the last one did is left out, but for a round
  * in STATE_FULL, and in `all`, where some peer needs it. A group to which nothing happened is not
  * even looked at. */
-static bool states_look(struct node *n, struct buf *all, struct buf *changed)
+static bool collect_states(struct node *n, struct buf *all, struct buf *changed)
 {
-    bool full = n->state_round++ % STATE_FULL == 0;
+    bool full = n->state_round++ % STATE_FULL_EVERY == 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         struct wire_state s;
-        if (!g->news && !full && !all) continue;
-        if (!g->px && !g->said.replica) continue;
-        s = g->said;
-        if (g->news) state_of(g, &s);
-        g->news = g->busy || g->hint_next; /* more to come, or on its way to the disk */
-        if (full || memcmp(&s, &g->said, sizeof s) != 0) wire_put_state(changed, &s);
+        if (!g->report_due && !full && !all) continue;
+        if (!g->px && !g->reported.replica) continue;
+        s = g->reported;
+        if (g->report_due) state_of(g, &s);
+        g->report_due = g->busy || g->hint_next; /* more to come, or on its way to the disk */
+        if (full || memcmp(&s, &g->reported, sizeof s) != 0) wire_put_state(changed, &s);
         if (all) wire_put_state(all, &s);
-        n->said_keys += s.keys - g->said.keys;
-        n->said_leads += (uint64_t)s.leads - g->said.leads;
-        g->said = s;
+        n->reported_keys += s.keys - g->reported.keys;
+        n->reported_leads += (uint64_t)s.leads - g->reported.leads;
+        g->reported = s;
     }
     return full;
 }
@@ -692,40 +692,40 @@ static void send_states(struct node *n)
 {
     struct wire_report report;
     struct buf all = {0}, changed = {0};
-    n->fleet->report(n, &report);
+    n->cluster_hooks->fill_report(n, &report);
     bool fresh = false;
-    for (int i = 1; i <= n->node_max; i++) fresh |= n->peers[i] && is_fresh(n->peers[i]);
-    bool full = states_look(n, fresh ? &all : NULL, &changed);
-    report.keys = n->said_keys;
-    report.leads = n->said_leads;
-    for (int i = 1; i <= n->node_max; i++) {
+    for (int i = 1; i <= n->node_id_max; i++) fresh |= n->peers[i] && needs_full_state(n->peers[i]);
+    bool full = collect_states(n, fresh ? &all : NULL, &changed);
+    report.keys = n->reported_keys;
+    report.leads = n->reported_leads;
+    for (int i = 1; i <= n->node_id_max; i++) {
         struct peer *p = n->peers[i];
         struct buf *out = p ? peer_out(n, p->id) : NULL;
-        if (p && !out) p->told_at = 0; /* it misses this: next time it is told all */
+        if (p && !out) p->state_sent_at = 0; /* it misses this: next time it is told all */
         if (!out) continue;
         size_t begun = wire_begin(out, WIRE_STATE);
-        bool known = !is_fresh(p);
-        report.echo = p->beat_at;
-        report.full = full || !known;
+        bool known = !needs_full_state(p);
+        report.echo = p->heartbeat_sent_at;
+        report.complete = full || !known;
         wire_put_report(out, &report);
         buf_append_bytes(out, known ? buf_bytes(&changed) : buf_bytes(&all));
         wire_end(out, begun);
-        p->told_at = n->now;
+        p->state_sent_at = n->now;
     }
     buf_deinit(&all), buf_deinit(&changed);
 }
 
-static bool may_beat(const struct node *n)
+static bool may_send_heartbeat(const struct node *n)
 {
-    return log_write_age(n->log, n->now) < n->config.lease_ms * MS;
+    return wal_write_age(n->wal, n->now) < n->config.lease_ms * MS;
 }
 
 /* A peer says something every half second. One that is silent for longer is paused, or cut off: TCP
  * would keep its connections for minutes, and what is cut now would stay in retransmission back-off
  * long after the cut has healed. */
-static void hang_up(struct peer *p)
+static void peer_disconnect(struct peer *p)
 {
-    in_hang_up(p);
+    in_disconnect(p);
     io_conn_close(p->out, false);
     out_down(p);
 }
@@ -734,19 +734,19 @@ static void peer_free(struct peer *p);
 
 /* Another node lives where it did: each HELLO there would end that one's connection (seed 700442).
  */
-static bool is_displaced(const struct node *n, const struct peer *p)
+static bool is_address_reused(const struct node *n, const struct peer *p)
 {
-    for (int i = 1; i <= n->node_max; i++)
+    for (int i = 1; i <= n->node_id_max; i++)
         if (n->peers[i] && n->peers[i]->out_ready && !strcmp(n->peers[i]->address, p->address))
             return true;
-    return ring_heir(n, p->id);
+    return node_replacement(n, p->id);
 }
 
-void peers_turn(struct node *n)
+void peers_tick(struct node *n)
 {
-    bool beat = n->taking_part && n->now >= n->heartbeat_at && may_beat(n);
+    bool heartbeat = n->active && n->now >= n->heartbeat_at && may_send_heartbeat(n);
     bool state = n->now >= n->state_at;
-    for (int i = 1; i <= n->node_max; i++) {
+    for (int i = 1; i <= n->node_id_max; i++) {
         struct peer *p = n->peers[i];
         if (p && p->removed) peer_free(p), p = NULL;
         if (!p) continue;
@@ -754,15 +754,15 @@ void peers_turn(struct node *n)
             io_conn_close(p->out, false);
             out_down(p);
         }
-        bool outdated = p->level < node_level(n); /* it came just as the level rose */
-        if (p->out_ready && (outdated || n->now > p->heard_at + PEER_SILENCE)) hang_up(p);
+        bool outdated = p->cluster_version < node_cluster_version(n); /* it came just as the level rose */
+        if (p->out_ready && (outdated || n->now > p->last_received_at + PEER_TIMEOUT)) peer_disconnect(p);
         bool may = !p->out && node_due(n, p->dial_at) &&
-                   past_is_noted(n); /* a HELLO says what is on disk */
-        if (p->address[0] && may && !is_displaced(n, p)) dial(p);
-        struct buf *out = beat ? peer_out(n, p->id) : NULL;
+                   rollback_records_durable(n); /* a HELLO says what is on disk */
+        if (p->address[0] && may && !is_address_reused(n, p)) dial(p);
+        struct buf *out = heartbeat ? peer_out(n, p->id) : NULL;
         if (!out) continue;
         struct lease_heartbeat hb = lease_send(&n->leases, p->id, io_now(n->io));
-        wire_put_heartbeat(out, &hb, log_synced(n->log));
+        wire_put_heartbeat(out, &hb, wal_synced(n->wal));
     }
     if (state) send_states(n);
     if (n->now >= n->heartbeat_at) n->heartbeat_at = n->now + n->config.heartbeat_ms * MS;
@@ -774,10 +774,10 @@ void peers_turn(struct node *n)
 bool peers_changed(struct node *n)
 {
     bool changed = false;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         if (i == n->identity.node) continue;
         const struct lease_peer *l = &n->leases.peer[i];
-        struct node_seen *seen = &n->seen[i],
+        struct peer_liveness *seen = &n->peer_liveness[i],
                          now = {.silent = lease_suspects(&n->leases, i, n->config.election_ms * MS,
                                                          n->started_at, n->now),
                                 .connected = n->peers[i] && n->peers[i]->out_ready,
@@ -787,30 +787,30 @@ bool peers_changed(struct node *n)
                    now.supports != seen->supports || now.mark != seen->mark;
         *seen = now;
         if (!now.silent)
-            node_look_at(n, (l->heard_at ? l->heard_at : n->started_at) +
+            node_schedule_tick(n, (l->heartbeat_at ? l->heartbeat_at : n->started_at) +
                                 n->config.election_ms * MS + 1);
-        if (now.supports) node_look_at(n, l->supported_until);
+        if (now.supports) node_schedule_tick(n, l->supported_until);
     }
     return changed;
 }
 
 /* ---- life ---- */
 
-static void peer_end(struct peer *p)
+static void peer_release(struct peer *p)
 {
     p->node->peers[p->id] = NULL;
     struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames};
     for (size_t i = 0; i < sizeof of / sizeof *of; i++) buf_deinit(of[i]);
-    bulk_reset(&p->out_bulk), bulk_reset(&p->in_bulk);
+    chunker_reset(&p->out_chunker), chunker_reset(&p->in_chunker);
     mem_free(p);
 }
 
 static void peer_free(struct peer *p)
 {
-    in_hang_up(p);
+    in_disconnect(p);
     if (p->out) io_conn_close(p->out, false);
     request_peer_lost(p);
-    peer_end(p);
+    peer_release(p);
 }
 
 static struct peer *peer_new(struct node *n, uint16_t id)
@@ -819,9 +819,9 @@ static struct peer *peer_new(struct node *n, uint16_t id)
     p->node = n;
     p->id = id;
     list_init(&p->forwarded);
-    bulk_init(&p->out_bulk), bulk_init(&p->in_bulk);
+    chunker_init(&p->out_chunker), chunker_init(&p->in_chunker);
     n->peers[id] = p;
-    if (id > n->node_max) n->node_max = id;
+    if (id > n->node_id_max) n->node_id_max = id;
     return p;
 }
 
@@ -831,7 +831,7 @@ void peer_update(struct node *n, uint16_t id)
 {
     const struct ring_node *row = &n->ring_node[id];
     struct peer *p = n->peers[id];
-    if (id > n->node_max) n->node_max = id;
+    if (id > n->node_id_max) n->node_id_max = id;
     if (!n->identity.node) return; /* node_identified comes here again */
     if (id == n->identity.node) {
         if (row->disk != n->identity.disk) return;
@@ -849,8 +849,8 @@ void peer_update(struct node *n, uint16_t id)
         return;
     }
     if (!p) p = peer_new(n, id);
-    if (strcmp(p->mapped, row->peer) == 0) return; /* what it says itself is newer */
-    snprintf(p->mapped, sizeof p->mapped, "%s", row->peer);
+    if (strcmp(p->map_address, row->peer) == 0) return; /* what it says itself is newer */
+    snprintf(p->map_address, sizeof p->map_address, "%s", row->peer);
     if (!row->peer[0] || strcmp(p->address, row->peer) == 0) return;
     snprintf(p->address, sizeof p->address, "%s", row->peer);
     p->dial_at = 0;
@@ -862,7 +862,7 @@ void peer_update(struct node *n, uint16_t id)
 
 void peers_start(struct node *n)
 {
-    n->node_max = n->identity.node > n->node_max ? n->identity.node : n->node_max;
+    n->node_id_max = n->identity.node > n->node_id_max ? n->identity.node : n->node_id_max;
     for (uint16_t i = 1; i <= n->identity.node_count; i++) {
         if (i == n->identity.node || n->peers[i]) continue;
         struct peer *p = peer_new(n, i);
@@ -879,6 +879,6 @@ void peers_free(struct node *n)
         if (!p) continue;
         if (p->out) io_conn_close(p->out, false);
         if (p->in) io_conn_close(p->in, false);
-        peer_end(p);
+        peer_release(p);
     }
 }

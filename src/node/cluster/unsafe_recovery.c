@@ -18,14 +18,14 @@
 #define IDS_ABOVE    RING_REPLICA_IDS_SKIPPED /* replica ids that it may have given out */
 
 struct survivors {
-    struct node_survivor *list;
+    struct node_surviving_replica *list;
     uint32_t count;
 };
 
 static void add_record(void *ctx, const struct shard_record *r)
 {
     struct survivors *s = ctx;
-    struct node_survivor one = {.group = r->group,
+    struct node_surviving_replica one = {.group = r->group,
                                 .replica = r->replica,
                                 .slot_lo = r->slot_lo,
                                 .slot_hi = r->slot_hi,
@@ -39,7 +39,7 @@ static void add_record(void *ctx, const struct shard_record *r)
 }
 
 /* The time that a DATA entry names (shard/shard.h); 0: none. */
-static int64_t time_of(const struct log_record *r)
+static int64_t time_of(const struct wal_record *r)
 {
     struct reader in = reader_of(r->value);
     (void)reader_u8(&in);
@@ -47,8 +47,8 @@ static int64_t time_of(const struct log_record *r)
     return r->entry.kind == PAXOS_DATA && !in.bad ? ms : 0;
 }
 
-static void add_word(void *ctx, const struct log_place *place, uint64_t lsn,
-                     const struct log_record *r)
+static void add_wal_record(void *ctx, const struct wal_location *place, uint64_t lsn,
+                     const struct wal_record *r)
 {
     struct survivors *s = ctx;
     uint32_t a = 0, b = s->count;
@@ -60,24 +60,24 @@ static void add_word(void *ctx, const struct log_place *place, uint64_t lsn,
         else
             b = mid;
     }
-    struct node_survivor *one = a < s->count ? &s->list[a] : NULL;
+    struct node_surviving_replica *one = a < s->count ? &s->list[a] : NULL;
     if (!one || one->group != r->group || one->replica != r->replica) return;
     if (r->promised > one->ballot) one->ballot = r->promised;
-    if (r->type != LOG_ENTRY) return;
+    if (r->type != WAL_ENTRY) return;
     if (r->entry.ballot > one->ballot) one->ballot = r->entry.ballot;
     if (r->entry.position > one->last) one->last = r->entry.position;
     if (time_of(r) > one->at_ms) one->at_ms = time_of(r);
 }
 
-bool node_survivors(struct io *io, struct engine *e, struct node_survivor **out, uint32_t *count,
+bool node_surviving_replicas(struct io *io, struct engine *e, struct node_surviving_replica **out, uint32_t *count,
                     char *error, size_t error_size)
 {
     struct survivors s = {0};
-    struct scan_sink sink = {.record = add_word, .ctx = &s};
+    struct scan_sink sink = {.record = add_wal_record, .ctx = &s};
     struct scan scan;
     bool good = shard_list(e, add_record, &s, error, error_size);
     if (good) {
-        good = scan_run(&scan, io, &sink) == LOG_OPENED;
+        good = scan_run(&scan, io, &sink) == WAL_OPENED;
         if (!good) snprintf(error, error_size, "%s", scan.message);
         scan_deinit(&scan);
     }
@@ -87,7 +87,7 @@ bool node_survivors(struct io *io, struct engine *e, struct node_survivor **out,
     return good;
 }
 
-int node_recover(struct io *io, struct engine *e, const struct node_survivor *s, int64_t now_ms)
+int node_unsafe_recover(struct io *io, struct engine *e, const struct node_surviving_replica *s, int64_t now_ms)
 {
     struct identity id;
     struct buf config = {0};
@@ -103,7 +103,7 @@ int node_recover(struct io *io, struct engine *e, const struct node_survivor *s,
     paxos_config_encode(&alone, &config);
     int error = shard_recover(e, s->group, by, buf_bytes(&config), now_ms);
     buf_deinit(&config);
-    if (error || !id.past) return error;
-    identity_forget(&id); /* who knew better is gone */
+    if (error || !id.rolled_back) return error;
+    identity_forget_peers(&id); /* who knew better is gone */
     return identity_save(io, &id);
 }

@@ -10,61 +10,61 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define ATTEMPT_MAX (HOLD_MAX + 50 * MS) /* the holds are over by then */
-#define TRY_FOR     (8000 * MS)
-#define TRY_AFTER   (20 * MS) /* at least; twice as long each time, up to: */
-#define TRY_LATEST  (500 * MS)
-#define DROP_WITHIN (2000 * MS)
+#define ATTEMPT_TIMEOUT (FREEZE_MAX_NS + 50 * MS) /* the holds are over by then */
+#define RETRY_FOR     (8000 * MS)
+#define BACKOFF_FIRST   (20 * MS) /* at least; twice as long each time, up to: */
+#define BACKOFF_MAX  (500 * MS)
+#define RELEASE_TIMEOUT (2000 * MS)
 
-struct piece { /* one group's */
+struct group_result { /* one group's */
     uint32_t group;
-    uint64_t leadership, position, held_ns;
+    uint64_t leadership, position, frozen_ns;
     struct buf rows;
 };
 
-struct cutting {
+struct snapshot_creation {
     struct list link; /* node->cuts */
     struct node *node;
     struct request *r; /* NULL: it was answered */
-    uint64_t cut, ttl_ms, job, deadline, try_at, late_at;
-    struct cut machine;
-    struct cut_part *state;
-    struct piece *piece;
+    uint64_t id, ttl_ms, job, deadline, retry_at, timeout_at;
+    struct db_snapshot_attempt machine;
+    struct db_snapshot_part *state;
+    struct group_result *group;
     uint32_t count;
-    uint32_t open, tries;
-    bool runs, over;
-    struct buf why; /* the last attempt was void */
+    uint32_t in_flight, tries;
+    bool running, over;
+    struct buf error; /* the last attempt was void */
 };
 
-struct ask {
-    struct cutting *c;
-    uint64_t cut; /* the attempt */
+struct step_request {
+    struct snapshot_creation *c;
+    uint64_t id; /* the attempt */
     uint32_t part;
-    uint8_t what; /* enum cut_effect_type */
+    uint8_t effect; /* enum cut_effect_type */
 };
 
 /* ---- the end ---- */
 
-static void pieces_free(struct cutting *c)
+static void groups_free(struct snapshot_creation *c)
 {
-    for (uint32_t i = 0; i < c->count; i++) buf_deinit(&c->piece[i].rows);
-    mem_free(c->piece);
+    for (uint32_t i = 0; i < c->count; i++) buf_deinit(&c->group[i].rows);
+    mem_free(c->group);
     mem_free(c->state);
-    c->piece = NULL;
+    c->group = NULL;
     c->state = NULL;
     c->count = 0;
 }
 
-static void free_if_over(struct cutting *c)
+static void free_if_over(struct snapshot_creation *c)
 {
-    if (!c->over || c->open) return;
-    pieces_free(c);
+    if (!c->over || c->in_flight) return;
+    groups_free(c);
     list_remove(&c->link);
-    buf_deinit(&c->why);
+    buf_deinit(&c->error);
     mem_free(c);
 }
 
-static void finish(struct cutting *c)
+static void finish(struct snapshot_creation *c)
 {
     struct request *r = c->r;
     c->r = NULL;
@@ -73,7 +73,7 @@ static void finish(struct cutting *c)
     request_done(r);
 }
 
-static void fail(struct cutting *c, const char *text)
+static void fail(struct snapshot_creation *c, const char *text)
 {
     reply_error(&(struct reply){&c->r->reply, c->r->version}, text);
     c->r->refused = true;
@@ -82,72 +82,72 @@ static void fail(struct cutting *c, const char *text)
 
 /* ---- asking ---- */
 
-static void answered(void *ctx, struct outcome got);
+static void on_reply(void *ctx, struct parsed_reply result);
 
-static void send(struct cutting *c, uint32_t part, uint8_t what, const char *name,
+static void send_step(struct snapshot_creation *c, uint32_t part, uint8_t effect, const char *name,
                  const uint64_t *number, uint32_t numbers)
 {
-    struct ask *a = mem_zalloc(sizeof *a);
+    struct step_request *a = mem_zalloc(sizeof *a);
     struct buf text = {0};
     struct bytes arg[3];
-    *a = (struct ask){c, c->cut, part, what};
+    *a = (struct step_request){c, c->id, part, effect};
     for (uint32_t i = 0; i < numbers; i++) buf_u64(&text, number[i]);
     for (uint32_t i = 0; i < numbers; i++) arg[i] = bytes_of(text.data + (size_t)8 * i, 8);
-    c->open++;
-    call_group(c->node, c->piece[part].group,
-               &(struct call){.name = name,
+    c->in_flight++;
+    router_send(c->node, c->group[part].group,
+               &(struct router_command){.name = name,
                               .arg = arg,
                               .count = numbers,
-                              .done = answered,
+                              .done = on_reply,
                               .ctx = a,
-                              .within = ATTEMPT_MAX});
+                              .timeout_ns = ATTEMPT_TIMEOUT});
     buf_deinit(&text);
 }
 
-static void keep_why(struct cutting *c, struct bytes text)
+static void keep_error(struct snapshot_creation *c, struct bytes text)
 {
-    if (!c->why.size) buf_append_bytes(&c->why, text);
+    if (!c->error.size) buf_append_bytes(&c->error, text);
 }
 
-static bool take_frozen(struct cutting *c, uint32_t i, struct reader *r)
+static bool parse_freeze_reply(struct snapshot_creation *c, uint32_t i, struct reader *r)
 {
-    c->piece[i].leadership = reader_u64(r);
+    c->group[i].leadership = reader_u64(r);
     c->state[i].slot_lo = reader_u16(r);
     c->state[i].slot_hi = reader_u16(r);
     return !r->bad;
 }
 
-static bool take_resumed(struct piece *p, struct reader *r)
+static bool parse_resume_reply(struct group_result *p, struct reader *r)
 {
     p->position = reader_u64(r);
-    p->held_ns = reader_u64(r);
-    if (r->bad || reader_left(r) > CUT_ROWS_MAX) return false;
-    buf_append_bytes(&p->rows, bytes_of(r->at, reader_left(r)));
+    p->frozen_ns = reader_u64(r);
+    if (r->bad || reader_remaining(r) > DB_SNAPSHOT_TXN_BYTES_MAX) return false;
+    buf_append_bytes(&p->rows, bytes_of(r->at, reader_remaining(r)));
     return true;
 }
 
-static bool take(struct cutting *c, const struct ask *a, struct outcome got)
+static bool parse_reply(struct snapshot_creation *c, const struct step_request *a, struct parsed_reply result)
 {
-    if (got.status != OUTCOME_DONE) return false;
-    if (a->what == CUT_FX_SNAP) return true;
-    if (got.type != OUTCOME_STRING) return false;
-    struct reader r = reader_of(got.bytes);
-    if (a->what == CUT_FX_FREEZE) return take_frozen(c, a->part, &r);
-    return take_resumed(&c->piece[a->part], &r);
+    if (result.status != REPLY_STATUS_OK) return false;
+    if (a->effect == DB_SNAPSHOT_FX_SNAP) return true;
+    if (result.type != REPLY_TYPE_STRING) return false;
+    struct reader r = reader_of(result.bytes);
+    if (a->effect == DB_SNAPSHOT_FX_FREEZE) return parse_freeze_reply(c, a->part, &r);
+    return parse_resume_reply(&c->group[a->part], &r);
 }
 
-static void on_effect(void *ctx, const struct cut_effect *fx);
+static void on_effect(void *ctx, const struct db_snapshot_effect *fx);
 
-static void answered(void *ctx, struct outcome got)
+static void on_reply(void *ctx, struct parsed_reply result)
 {
-    struct ask *a = ctx;
-    struct cutting *c = a->c;
-    c->open--;
-    if (!c->over && c->runs && a->cut == c->cut && a->what != CUT_FX_LET_GO) {
-        bool yes = take(c, a, got);
+    struct step_request *a = ctx;
+    struct snapshot_creation *c = a->c;
+    c->in_flight--;
+    if (!c->over && c->running && a->id == c->id && a->effect != DB_SNAPSHOT_FX_RELEASE) {
+        bool yes = parse_reply(c, a, result);
         if (!yes)
-            keep_why(c, got.status == OUTCOME_DONE ? BYTES("an answer cannot be read") : got.bytes);
-        cut_step(&c->machine, yes ? CUT_EV_YES : CUT_EV_NO, a->part, on_effect, c);
+            keep_error(c, result.status == REPLY_STATUS_OK ? BYTES("an answer cannot be read") : result.bytes);
+        db_snapshot_attempt_step(&c->machine, yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, a->part, on_effect, c);
     }
     mem_free(a);
     free_if_over(c);
@@ -157,73 +157,73 @@ static void answered(void *ctx, struct outcome got)
 
 static int row_compare(const void *a, const void *b)
 {
-    const struct cut_row *x = a, *y = b;
-    if (x->who != y->who) return x->who < y->who ? -1 : 1;
+    const struct db_snapshot_txn_row *x = a, *y = b;
+    if (x->coordinator != y->coordinator) return x->coordinator < y->coordinator ? -1 : 1;
     if (x->seq != y->seq) return x->seq < y->seq ? -1 : 1;
     return (x->group > y->group) - (x->group < y->group);
 }
 
 /* The ids of those that are in, and not yet done everywhere. */
-static void put_in(const struct cutting *c, struct buf *in)
+static void put_included_txns(const struct snapshot_creation *c, struct buf *in)
 {
-    struct cut_row *row = NULL;
+    struct db_snapshot_txn_row *row = NULL;
     uint32_t count = 0, capacity = 0;
     for (uint32_t i = 0; i < c->count; i++) {
-        struct reader r = reader_of(buf_bytes(&c->piece[i].rows));
-        struct cut_row one;
-        while (cut_rows_next(&r, &one)) {
+        struct reader r = reader_of(buf_bytes(&c->group[i].rows));
+        struct db_snapshot_txn_row one;
+        while (db_snapshot_txn_next(&r, &one)) {
             if (count == capacity) {
                 capacity = capacity ? 2 * capacity : 64;
                 row = mem_realloc(row, capacity * sizeof *row);
             }
             row[count] = one;
-            row[count++].group = c->piece[i].group;
+            row[count++].group = c->group[i].group;
         }
     }
     if (count) qsort(row, count, sizeof *row, row_compare);
-    cut_resolve(row, count);
+    db_snapshot_resolve_txns(row, count);
     for (uint32_t i = 0; i < count; i++) {
-        bool again = i && row[i].who == row[i - 1].who && row[i].seq == row[i - 1].seq;
-        if (row[i].in && !again) buf_u64(in, row[i].who), buf_u64(in, row[i].seq);
+        bool again = i && row[i].coordinator == row[i - 1].coordinator && row[i].seq == row[i - 1].seq;
+        if (row[i].included && !again) buf_u64(in, row[i].coordinator), buf_u64(in, row[i].seq);
     }
     mem_free(row);
 }
 
-static void put_row(const struct cutting *c, struct buf *out)
+static void put_row(const struct snapshot_creation *c, struct buf *out)
 {
     struct buf part = {0}, in = {0};
-    struct cut_snapshot s = {.cut = c->cut,
+    struct db_snapshot_meta s = {.id = c->id,
                              .expires_ms = c->ttl_ms,
                              .node = c->node->identity.node,
                              .job = c->job,
                              .parts = c->count};
     for (uint32_t i = 0; i < c->count; i++) {
-        const struct piece *p = &c->piece[i];
-        if (s.hold_ns < p->held_ns) s.hold_ns = p->held_ns;
-        cut_part_put(&part, &(struct cut_snapshot_part){p->group, c->state[i].slot_lo,
+        const struct group_result *p = &c->group[i];
+        if (s.freeze_ns < p->frozen_ns) s.freeze_ns = p->frozen_ns;
+        db_snapshot_part_put(&part, &(struct db_snapshot_meta_part){p->group, c->state[i].slot_lo,
                                                         c->state[i].slot_hi, p->position});
     }
-    put_in(c, &in);
+    put_included_txns(c, &in);
     s.part = buf_bytes(&part);
-    s.in = buf_bytes(&in);
-    cut_snapshot_put(out, &s);
+    s.committed_txns = buf_bytes(&in);
+    db_snapshot_meta_put(out, &s);
     buf_deinit(&part), buf_deinit(&in);
 }
 
-static void recorded(void *ctx, struct outcome got)
+static void on_recorded(void *ctx, struct parsed_reply result)
 {
-    struct cutting *c = ctx;
+    struct snapshot_creation *c = ctx;
     struct buf text = {0};
-    c->open--;
-    if (!c->over && got.status == OUTCOME_DONE) {
-        char name[CUT_NAME + 1];
-        cut_name_put(name, c->cut);
+    c->in_flight--;
+    if (!c->over && result.status == REPLY_STATUS_OK) {
+        char name[DB_SNAPSHOT_NAME_BYTES + 1];
+        db_snapshot_name_put(name, c->id);
         reply_bulk_str(&(struct reply){&c->r->reply, c->r->version}, name);
         finish(c);
     } else if (!c->over) {
-        bool unknown = got.status == OUTCOME_UNKNOWN;
-        if (!unknown) cut_drop(c->node, c->cut);
-        buf_append_bytes(&text, got.bytes);
+        bool unknown = result.status == REPLY_STATUS_UNKNOWN;
+        if (!unknown) db_snapshot_release(c->node, c->id);
+        buf_append_bytes(&text, result.bytes);
         buf_u8(&text, 0);
         fail(c, unknown ? "UNKNOWN the keeper of snapshots was lost before the outcome was known; "
                           "SNAPSHOT LIST tells"
@@ -233,51 +233,51 @@ static void recorded(void *ctx, struct outcome got)
     free_if_over(c);
 }
 
-static void record(struct cutting *c)
+static void record_snapshot(struct snapshot_creation *c)
 {
     struct buf row = {0};
     put_row(c, &row);
-    c->open++;
-    call_ask(c->node, 0, "synod|snapshot", (struct bytes[]){BYTES("PUT"), buf_bytes(&row)}, 2,
-             recorded, c);
+    c->in_flight++;
+    router_send_args(c->node, 0, "synod|snapshot", (struct bytes[]){BYTES("PUT"), buf_bytes(&row)}, 2,
+             on_recorded, c);
     buf_deinit(&row);
 }
 
 /* ---- the machine's effects ---- */
 
-static void is_void(struct cutting *c)
+static void schedule_retry(struct snapshot_creation *c)
 {
     struct node *n = c->node;
-    uint64_t wait = TRY_AFTER << (c->tries < 5 ? c->tries : 5);
-    if (wait > TRY_LATEST) wait = TRY_LATEST;
-    c->runs = false;
+    uint64_t wait = BACKOFF_FIRST << (c->tries < 5 ? c->tries : 5);
+    if (wait > BACKOFF_MAX) wait = BACKOFF_MAX;
+    c->running = false;
     c->tries++;
-    n->stats.cuts_void++;
-    c->try_at = n->now + wait + prng_below(&n->random, wait);
-    node_look_at(n, c->try_at);
+    n->stats.db_snapshots_aborted++;
+    c->retry_at = n->now + wait + prng_below(&n->random, wait);
+    node_schedule_tick(n, c->retry_at);
 }
 
-static void on_effect(void *ctx, const struct cut_effect *fx)
+static void on_effect(void *ctx, const struct db_snapshot_effect *fx)
 {
-    struct cutting *c = ctx;
-    uint64_t leadership = c->piece ? c->piece[fx->part].leadership : 0;
+    struct snapshot_creation *c = ctx;
+    uint64_t leadership = c->group ? c->group[fx->part].leadership : 0;
     switch (fx->type) {
-    case CUT_FX_FREEZE: send(c, fx->part, fx->type, "synod|freeze", (uint64_t[]){c->cut}, 1); break;
-    case CUT_FX_SNAP:
-        send(c, fx->part, fx->type, "synod|snap", (uint64_t[]){c->cut, leadership, c->ttl_ms}, 3);
+    case DB_SNAPSHOT_FX_FREEZE: send_step(c, fx->part, fx->type, "synod|freeze", (uint64_t[]){c->id}, 1); break;
+    case DB_SNAPSHOT_FX_SNAP:
+        send_step(c, fx->part, fx->type, "synod|snap", (uint64_t[]){c->id, leadership, c->ttl_ms}, 3);
         break;
-    case CUT_FX_RESUME:
-        send(c, fx->part, fx->type, "synod|resume", (uint64_t[]){c->cut, leadership}, 2);
+    case DB_SNAPSHOT_FX_RESUME:
+        send_step(c, fx->part, fx->type, "synod|resume", (uint64_t[]){c->id, leadership}, 2);
         break;
-    case CUT_FX_LET_GO:
-        send(c, fx->part, fx->type, "synod|letgo", (uint64_t[]){c->cut, fx->kept}, 2);
+    case DB_SNAPSHOT_FX_RELEASE:
+        send_step(c, fx->part, fx->type, "synod|letgo", (uint64_t[]){c->id, fx->may_be_pinned}, 2);
         break;
-    case CUT_FX_MADE:
-        c->runs = false;
-        c->node->stats.cuts_made++;
-        record(c);
+    case DB_SNAPSHOT_FX_CREATED:
+        c->running = false;
+        c->node->stats.db_snapshots_created++;
+        record_snapshot(c);
         break;
-    default: is_void(c);
+    default: schedule_retry(c);
     }
 }
 
@@ -285,102 +285,102 @@ static void on_effect(void *ctx, const struct cut_effect *fx)
 
 /* All groups, in the order of their slots, each with a leader that is heard of: nobody is held in
  * vain. */
-static bool pieces_make(struct cutting *c)
+static bool groups_collect(struct snapshot_creation *c)
 {
     struct node *n = c->node;
     uint32_t capacity = 0;
-    pieces_free(c);
+    groups_free(c);
     for (uint32_t slot = 0; slot < SLOT_COUNT;) {
         struct group *g = n->group[n->slot_group[slot]];
         uint16_t leader = group_leader_node(g);
-        bool led = leader && ring_node_heard(n, leader);
+        bool led = leader && node_is_reachable(n, leader);
         if (!led) {
-            buf_clear(&c->why);
-            buf_printf(&c->why, "group %u has no leader", g->id);
+            buf_clear(&c->error);
+            buf_printf(&c->error, "group %u has no leader", g->id);
             return false;
         }
         if (c->count == capacity) {
             capacity = capacity ? 2 * capacity : 64;
-            c->piece = mem_realloc(c->piece, capacity * sizeof *c->piece);
+            c->group = mem_realloc(c->group, capacity * sizeof *c->group);
         }
-        c->piece[c->count++] = (struct piece){.group = g->id};
+        c->group[c->count++] = (struct group_result){.group = g->id};
         while (slot < SLOT_COUNT && n->slot_group[slot] == g->id) slot++;
     }
     c->state = mem_zalloc(c->count * sizeof *c->state);
     return true;
 }
 
-static void attempt(struct cutting *c)
+static void start_attempt(struct snapshot_creation *c)
 {
     struct node *n = c->node;
-    if (!pieces_make(c)) {
-        is_void(c);
+    if (!groups_collect(c)) {
+        schedule_retry(c);
         return;
     }
-    buf_clear(&c->why);
-    do c->cut = io_random(n->io);
-    while (!c->cut);
-    c->late_at = n->now + ATTEMPT_MAX;
-    node_look_at(n, c->late_at);
-    c->runs = true;
-    cut_init(&c->machine, c->state, c->count);
-    cut_step(&c->machine, CUT_EV_BEGIN, 0, on_effect, c);
+    buf_clear(&c->error);
+    do c->id = io_random(n->io);
+    while (!c->id);
+    c->timeout_at = n->now + ATTEMPT_TIMEOUT;
+    node_schedule_tick(n, c->timeout_at);
+    c->running = true;
+    db_snapshot_attempt_init(&c->machine, c->state, c->count);
+    db_snapshot_attempt_step(&c->machine, DB_SNAPSHOT_EV_BEGIN, 0, on_effect, c);
 }
 
-static void give_up(struct cutting *c)
+static void give_up(struct snapshot_creation *c)
 {
     struct buf text = {0};
     buf_printf(&text,
                "TRYAGAIN no cut of all groups could be made within %u s (%.*s); nothing is held, "
                "try again later",
-               (unsigned)(TRY_FOR / (1000 * MS)), (int)c->why.size, (const char *)c->why.data);
+               (unsigned)(RETRY_FOR / (1000 * MS)), (int)c->error.size, (const char *)c->error.data);
     buf_u8(&text, 0);
     fail(c, (const char *)text.data);
     buf_deinit(&text);
 }
 
-static void look(struct cutting *c)
+static void creation_tick(struct snapshot_creation *c)
 {
     struct node *n = c->node;
     if (c->over) return;
-    if (c->runs && node_due(n, c->late_at)) {
-        keep_why(c, BYTES("its time was over"));
-        cut_step(&c->machine, CUT_EV_LATE, 0, on_effect, c);
-    } else if (c->try_at && !c->runs && node_due(n, c->try_at)) {
-        c->try_at = 0;
-        if (n->now >= c->deadline || c->r->gone || (c->r->client && c->r->client->conn->ended))
+    if (c->running && node_due(n, c->timeout_at)) {
+        keep_error(c, BYTES("its time was over"));
+        db_snapshot_attempt_step(&c->machine, DB_SNAPSHOT_EV_TIMEOUT, 0, on_effect, c);
+    } else if (c->retry_at && !c->running && node_due(n, c->retry_at)) {
+        c->retry_at = 0;
+        if (n->now >= c->deadline || c->r->abandoned || (c->r->client && c->r->client->conn->ended))
             give_up(c);
         else
-            attempt(c);
+            start_attempt(c);
     }
 }
 
-void cuts_look(struct node *n)
+void db_snapshot_creations_tick(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->cuts.next; l != &n->cuts; l = next) {
-        struct cutting *c = LIST_OF(l, struct cutting, link);
+    for (struct list *l = n->db_snapshots.next; l != &n->db_snapshots; l = next) {
+        struct snapshot_creation *c = LIST_OF(l, struct snapshot_creation, link);
         next = l->next;
-        look(c);
+        creation_tick(c);
         free_if_over(c);
     }
 }
 
-void cut_begin(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job)
+void db_snapshot_create(struct node *n, struct request *r, uint64_t ttl_ms, uint64_t job)
 {
-    struct cutting *c = mem_zalloc(sizeof *c);
-    *c = (struct cutting){
-        .node = n, .r = r, .ttl_ms = ttl_ms, .job = job, .deadline = n->now + TRY_FOR};
-    list_push(&n->cuts, &c->link);
-    attempt(c);
+    struct snapshot_creation *c = mem_zalloc(sizeof *c);
+    *c = (struct snapshot_creation){
+        .node = n, .r = r, .ttl_ms = ttl_ms, .job = job, .deadline = n->now + RETRY_FOR};
+    list_push(&n->db_snapshots, &c->link);
+    start_attempt(c);
 }
 
 /* The requests that it asked with end it (request_free_all). */
-void cuts_free_all(struct node *n)
+void db_snapshot_creations_free(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->cuts.next; l != &n->cuts; l = next) {
-        struct cutting *c = LIST_OF(l, struct cutting, link);
+    for (struct list *l = n->db_snapshots.next; l != &n->db_snapshots; l = next) {
+        struct snapshot_creation *c = LIST_OF(l, struct snapshot_creation, link);
         next = l->next;
         c->over = true;
         c->r = NULL;
@@ -390,17 +390,17 @@ void cuts_free_all(struct node *n)
 
 /* ---- dropping ---- */
 
-void cut_drop(struct node *n, uint64_t cut)
+void db_snapshot_release(struct node *n, uint64_t snapshot_id)
 {
     struct buf text = {0};
-    buf_u64(&text, cut);
+    buf_u64(&text, snapshot_id);
     buf_u64(&text, 1);
     struct bytes arg[] = {bytes_of(text.data, 8), bytes_of(text.data + 8, 8)};
     for (uint32_t i = 0; i < n->group_count; i++) {
         if (n->group[i]->row.state != RING_GROUP_SERVING) continue;
-        call_group(
+        router_send(
             n, i,
-            &(struct call){.name = "synod|letgo", .arg = arg, .count = 2, .within = DROP_WITHIN});
+            &(struct router_command){.name = "synod|letgo", .arg = arg, .count = 2, .timeout_ns = RELEASE_TIMEOUT});
     }
     buf_deinit(&text);
 }

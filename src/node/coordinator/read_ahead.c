@@ -35,7 +35,7 @@ static uint32_t row_find(const struct read_ahead *a, struct bytes key)
 
 /* ---- reading ---- */
 
-static bool take_row(void *ctx, struct bytes key, struct bytes value)
+static bool buffer_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct read_ahead *a = ctx;
     bool enough = a->rows.size >= READ_AHEAD_BYTES;
@@ -73,14 +73,14 @@ static enum engine_result read_from(struct read_ahead *a, struct bytes from, str
         buf_append_bytes(&a->hi, hi);
     }
     struct buf to = buf_copy(buf_bytes(&a->hi)); /* take_row moves a->hi */
-    enum engine_result r = space_pin_range(a->state, buf_bytes(&lo), buf_bytes(&to), take_row, a);
+    enum engine_result r = layers_pin_range(a->state, buf_bytes(&lo), buf_bytes(&to), buffer_row, a);
     buf_deinit(&a->lo), buf_deinit(&to);
     a->lo = lo;
     if (r == ENGINE_E_IO) buf_clear(&a->hi), a->count = a->next = 0;
     return r;
 }
 
-static bool is_here(const struct read_ahead *a, struct bytes lo)
+static bool is_buffered(const struct read_ahead *a, struct bytes lo)
 {
     return a->hi.size && bytes_compare(buf_bytes(&a->lo), lo) <= 0 &&
            bytes_compare(lo, buf_bytes(&a->hi)) < 0;
@@ -111,12 +111,12 @@ static bool visit(struct read_ahead *a, struct bytes lo, struct bytes hi,
     return true;
 }
 
-static enum engine_result walk(struct read_ahead *a, struct bytes lo, struct bytes hi,
+static enum engine_result scan_buffered(struct read_ahead *a, struct bytes lo, struct bytes hi,
                                bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                void *ctx)
 {
     for (;;) {
-        if (!is_here(a, lo)) {
+        if (!is_buffered(a, lo)) {
             if (read_from(a, lo, hi) == ENGINE_E_IO) return ENGINE_E_IO;
             lo = buf_bytes(&a->lo); /* it may have been a->hi */
         }
@@ -130,13 +130,13 @@ enum engine_result read_ahead_range(struct read_ahead *a, struct bytes lo, struc
                                     bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                     void *ctx)
 {
-    if (a->walks) {
-        bool here = is_here(a, lo) && bytes_compare(hi, buf_bytes(&a->hi)) <= 0;
-        if (!here) return space_pin_range(a->state, lo, hi, each, ctx);
+    if (a->scanning) {
+        bool here = is_buffered(a, lo) && bytes_compare(hi, buf_bytes(&a->hi)) <= 0;
+        if (!here) return layers_pin_range(a->state, lo, hi, each, ctx);
         return visit(a, lo, hi, each, ctx) ? ENGINE_ABSENT : ENGINE_FOUND;
     }
-    a->walks = true;
-    enum engine_result r = walk(a, lo, hi, each, ctx);
-    a->walks = false;
+    a->scanning = true;
+    enum engine_result r = scan_buffered(a, lo, hi, each, ctx);
+    a->scanning = false;
     return r;
 }

@@ -18,13 +18,13 @@ struct read_ahead_row {
 };
 
 struct read_ahead {
-    const struct space_pin *state;
+    const struct layers_pin *state;
     struct buf lo, hi; /* all rows of [lo, hi) are here */
     struct buf rows;
     struct read_ahead_row *row;
     uint32_t count, capacity;
     uint32_t next; /* the row behind those of the last visit */
-    bool walks;    /* a walk is under way: its rows stay */
+    bool scanning;    /* a walk is under way: its rows stay */
 };
 
 void read_ahead_free(struct read_ahead *a);

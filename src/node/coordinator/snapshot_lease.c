@@ -9,21 +9,21 @@
 
 #define POLL_EVERY (1000 * MS)
 
-static void leases_received(void *ctx, struct outcome got)
+static void leases_received(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
     n->snapshot_poll.pending = false;
-    if (n->dead || got.status != OUTCOME_DONE || got.type != OUTCOME_STRING) return;
+    if (n->dead || result.status != REPLY_STATUS_OK || result.type != REPLY_TYPE_STRING) return;
     for (uint32_t i = 0; i < n->group_count; i++)
-        pins_apply_leases(n->group[i], got.bytes, n->snapshot_poll.asked_at);
+        pins_apply_leases(n->group[i], result.bytes, n->snapshot_poll.requested_at);
 }
 
 void snapshot_leases_tick(struct node *n)
 {
     struct snapshot_poll *poll = &n->snapshot_poll;
-    if (!n->pins || node_level(n) < CUT_LEASE_LEVEL) return;
+    if (!n->pin_count || node_cluster_version(n) < DB_SNAPSHOT_LEASE_CLUSTER_VERSION) return;
     if (!node_every(n, &poll->next_at, POLL_EVERY) || poll->pending) return;
     poll->pending = true;
-    poll->asked_at = n->now;
-    call_ask(n, 0, "synod|snapshot-read", &BYTES("LEASES"), 1, leases_received, n);
+    poll->requested_at = n->now;
+    router_send_args(n, 0, "synod|snapshot-read", &BYTES("LEASES"), 1, leases_received, n);
 }

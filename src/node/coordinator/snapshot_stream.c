@@ -10,8 +10,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define OPEN_MAX (10000 * MS) /* until what was in memory is on its way to the disk */
-#define OBJIDS   (1ull << 62) /* of what transactions made that are in the cut */
+#define OPEN_TIMEOUT (10000 * MS) /* until what was in memory is on its way to the disk */
+#define OVERLAY_OBJID_FIRST   (1ull << 62) /* of what transactions made that are in the cut */
 
 struct snapshot_stream {
     struct list link; /* node->opens, while it waits */
@@ -19,7 +19,7 @@ struct snapshot_stream {
     struct pin *pin;
     uint16_t slot_lo, slot_hi;
     uint64_t deadline;
-    bool asking, ended; /* ended: of the node, with an answer on its way */
+    bool request_pending, node_stopped; /* ended: of the node, with an answer on its way */
     void (*done)(void *ctx, struct snapshot_stream *s, const char *error);
     void *ctx;
     /* whoever reads */
@@ -27,8 +27,8 @@ struct snapshot_stream {
     uint8_t db;
     bool begun, failed;
     bool keys_only; /* then elements would be read for nothing */
-    struct read_ahead ahead;
-    struct lent lent; /* rows of the collection that is read */
+    struct read_ahead read_ahead;
+    struct row_copies lent; /* rows of the collection that is read */
 };
 
 /* ---- opening ---- */
@@ -39,7 +39,7 @@ static void stream_free(struct snapshot_stream *s)
     list_remove(&s->link);
     if (p && --p->readers == 0 && p->dropped) pin_end(p);
     if (s->begun) view_deinit(&s->view);
-    read_ahead_free(&s->ahead);
+    read_ahead_free(&s->read_ahead);
     mem_free(s);
 }
 
@@ -52,10 +52,10 @@ static void open_failed(struct snapshot_stream *s, const char *error)
 }
 
 /* Is the pin the part of the snapshot that the row says? */
-static bool is_part(const struct pin *p, const struct cut_snapshot *row)
+static bool pin_matches_row(const struct pin *p, const struct db_snapshot_meta *row)
 {
     for (uint32_t i = 0; i < row->parts; i++) {
-        struct cut_snapshot_part part = cut_part_get(row, i);
+        struct db_snapshot_meta_part part = db_snapshot_part_get(row, i);
         if (part.group != p->group->id) continue;
         return part.position == p->position && part.slot_lo == p->slot_lo &&
                part.slot_hi == p->slot_hi;
@@ -63,57 +63,57 @@ static bool is_part(const struct pin *p, const struct cut_snapshot *row)
     return false;
 }
 
-static void open_look(struct snapshot_stream *s);
+static void open_tick(struct snapshot_stream *s);
 
-static void row_came(void *ctx, struct outcome got)
+static void on_snapshot_row(void *ctx, struct parsed_reply result)
 {
     struct snapshot_stream *s = ctx;
-    struct cut_snapshot row;
-    s->asking = false;
-    if (s->ended) {
+    struct db_snapshot_meta row;
+    s->request_pending = false;
+    if (s->node_stopped) {
         stream_free(s);
         return;
     }
-    if (got.status != OUTCOME_DONE) {
+    if (result.status != REPLY_STATUS_OK) {
         open_failed(s, "TRYAGAIN the keeper of snapshots does not answer; send it again");
-    } else if (got.type == OUTCOME_NIL || !cut_snapshot_get(got.bytes, &row) ||
-               !is_part(s->pin, &row)) {
+    } else if (result.type == REPLY_TYPE_NIL || !db_snapshot_meta_get(result.bytes, &row) ||
+               !pin_matches_row(s->pin, &row)) {
         open_failed(s, "NOSNAPSHOT there is no such snapshot (any more)");
     } else {
-        s->pin->known = true;
-        buf_clear(&s->pin->in);
-        buf_append_bytes(&s->pin->in, row.in);
-        open_look(s);
+        s->pin->has_row = true;
+        buf_clear(&s->pin->transactions);
+        buf_append_bytes(&s->pin->transactions, row.committed_txns);
+        open_tick(s);
     }
 }
 
-static void ask_row(struct snapshot_stream *s)
+static void request_snapshot_row(struct snapshot_stream *s)
 {
-    struct buf cut = {0};
-    buf_u64(&cut, s->pin->cut);
-    s->asking = true;
-    call_ask(s->node, 0, "synod|snapshot-read", (struct bytes[]){BYTES("GET"), buf_bytes(&cut)}, 2,
-             row_came, s);
-    buf_deinit(&cut);
+    struct buf id = {0};
+    buf_u64(&id, s->pin->snapshot_id);
+    s->request_pending = true;
+    router_send_args(s->node, 0, "synod|snapshot-read", (struct bytes[]){BYTES("GET"), buf_bytes(&id)}, 2,
+             on_snapshot_row, s);
+    buf_deinit(&id);
 }
 
 /* A copy of what is in memory costs the reactor a millisecond at most; a flush costs every writer
  * of the disk more. */
-static bool settles(struct pin *p)
+static bool pin_make_readable(struct pin *p)
 {
-    if (space_pin_settle(p->state)) return true;
+    if (layers_pin_detach(p->state)) return true;
     (void)group_flush(p->group);
-    return space_pin_settle(p->state);
+    return layers_pin_detach(p->state);
 }
 
-static void open_look(struct snapshot_stream *s)
+static void open_tick(struct snapshot_stream *s)
 {
-    if (s->asking) return;
+    if (s->request_pending) return;
     if (s->pin->dropped) {
         open_failed(s, "NOSNAPSHOT the snapshot's time is over, or it was dropped");
-    } else if (!s->pin->known) {
-        ask_row(s);
-    } else if (settles(s->pin)) {
+    } else if (!s->pin->has_row) {
+        request_snapshot_row(s);
+    } else if (pin_make_readable(s->pin)) {
         list_remove(&s->link);
         s->done(s->ctx, s, NULL);
     } else if (node_due(s->node, s->deadline)) {
@@ -122,11 +122,11 @@ static void open_look(struct snapshot_stream *s)
     }
 }
 
-void snapshot_open(struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi,
+void snapshot_open(struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint16_t slot_hi,
                    void (*done)(void *ctx, struct snapshot_stream *s, const char *error), void *ctx)
 {
     ASSERT(slot_lo < slot_hi && slot_hi <= SLOT_COUNT);
-    struct pin *p = pin_of_slots(n, cut, slot_lo, slot_hi);
+    struct pin *p = groups_find_pin(n, snapshot_id, slot_lo, slot_hi);
     if (!p) {
         done(
             ctx, NULL,
@@ -140,12 +140,12 @@ void snapshot_open(struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot
                                   .pin = p,
                                   .slot_lo = slot_lo,
                                   .slot_hi = slot_hi,
-                                  .deadline = n->now + OPEN_MAX,
+                                  .deadline = n->now + OPEN_TIMEOUT,
                                   .done = done,
                                   .ctx = ctx};
     p->readers++;
-    list_push(&n->opens, &s->link);
-    open_look(s);
+    list_push(&n->snapshot_opens, &s->link);
+    open_tick(s);
 }
 
 void snapshot_close(struct snapshot_stream *s)
@@ -153,23 +153,23 @@ void snapshot_close(struct snapshot_stream *s)
     stream_free(s);
 }
 
-void opens_look(struct node *n)
+void snapshot_opens_tick(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->opens.next; l != &n->opens; l = next) {
+    for (struct list *l = n->snapshot_opens.next; l != &n->snapshot_opens; l = next) {
         next = l->next;
-        open_look(LIST_OF(l, struct snapshot_stream, link));
+        open_tick(LIST_OF(l, struct snapshot_stream, link));
     }
 }
 
-void opens_free(struct node *n)
+void snapshot_opens_free(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->opens.next; l != &n->opens; l = next) {
+    for (struct list *l = n->snapshot_opens.next; l != &n->snapshot_opens; l = next) {
         struct snapshot_stream *s = LIST_OF(l, struct snapshot_stream, link);
         next = l->next;
-        s->ended = true;
-        if (!s->asking) stream_free(s);
+        s->node_stopped = true;
+        if (!s->request_pending) stream_free(s);
     }
 }
 
@@ -180,8 +180,8 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 {
     struct snapshot_stream *s = ctx;
     ASSERT(!reverse);
-    enum engine_result r = s->keys_only ? space_pin_range(s->pin->state, lo, hi, each, each_ctx)
-                                        : read_ahead_range(&s->ahead, lo, hi, each, each_ctx);
+    enum engine_result r = s->keys_only ? layers_pin_range(s->pin->state, lo, hi, each, each_ctx)
+                                        : read_ahead_range(&s->read_ahead, lo, hi, each, each_ctx);
     switch (r) {
     case ENGINE_FOUND: return VIEW_FOUND;
     case ENGINE_ABSENT: return VIEW_ABSENT;
@@ -197,7 +197,7 @@ struct one_row {
 static bool take_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct one_row *row = ctx;
-    row->value = lend(&row->stream->lent, key, value);
+    row->value = row_copies_add(&row->stream->lent, key, value);
     return false;
 }
 
@@ -205,7 +205,7 @@ static bool take_row(void *ctx, struct bytes key, struct bytes value)
 static enum view_result source_get(void *ctx, struct bytes key, struct bytes *value)
 {
     struct one_row row = {.stream = ctx};
-    if (lent_before(&row.stream->lent, key, value)) return VIEW_FOUND;
+    if (row_copies_find(&row.stream->lent, key, value)) return VIEW_FOUND;
     struct buf end = buf_copy(key);
     buf_u8(&end, 0);
     enum view_result r = source_range(ctx, key, buf_bytes(&end), false, take_row, &row);
@@ -219,11 +219,11 @@ static void stream_overlay(struct snapshot_stream *s)
 {
     const struct pin *p = s->pin;
     s->begun = true;
-    s->ahead.state = p->state;
+    s->read_ahead.state = p->state;
     view_init(&s->view);
-    view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0, OBJIDS,
+    view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0, OVERLAY_OBJID_FIRST,
                p->slot_lo, p->slot_hi);
-    s->failed = !cut_overlay(&s->view, buf_bytes(&p->in));
+    s->failed = !db_snapshot_apply_prepared(&s->view, buf_bytes(&p->transactions));
 }
 
 static bool stream_begin(struct snapshot_stream *s)
@@ -238,35 +238,35 @@ void snapshot_select(struct snapshot_stream *s, uint8_t db)
     s->db = db;
 }
 
-enum snapshot_result snapshot_piece(struct snapshot_stream *s, uint64_t *place,
-                                    const struct cut_reading *what, struct buf *records)
+enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cursor,
+                                    const struct db_snapshot_read_options *options, struct buf *records)
 {
-    uint64_t lo = scan_slot_place(s->slot_lo), hi = scan_slot_place(s->slot_hi);
-    if (*place < lo) *place = lo;
-    if (*place >= hi) {
-        *place = CUT_PLACE_END;
+    uint64_t lo = scan_slot_cursor(s->slot_lo), hi = scan_slot_cursor(s->slot_hi);
+    if (*cursor < lo) *cursor = lo;
+    if (*cursor >= hi) {
+        *cursor = DB_SNAPSHOT_CURSOR_END;
         return SNAPSHOT_END;
     }
     if (!stream_begin(s)) return SNAPSHOT_E_IO;
-    s->keys_only = what->no_values;
-    enum cut_read read = cut_read(&s->view, place, s->slot_hi, what, records);
-    lent_free(&s->lent);
+    s->keys_only = options->no_values;
+    enum db_snapshot_read_result read = db_snapshot_read(&s->view, cursor, s->slot_hi, options, records);
+    row_copies_free(&s->lent);
     switch (read) {
-    case CUT_READ: return *place == CUT_PLACE_END ? SNAPSHOT_END : SNAPSHOT_PIECE;
-    case CUT_READ_TOO_LARGE: return SNAPSHOT_E_TOO_LARGE;
+    case DB_SNAPSHOT_READ_OK: return *cursor == DB_SNAPSHOT_CURSOR_END ? SNAPSHOT_END : SNAPSHOT_MORE;
+    case DB_SNAPSHOT_READ_TOO_LARGE: return SNAPSHOT_E_TOO_LARGE;
     default: return SNAPSHOT_E_IO;
     }
 }
 
 /* Rows of one value are not beside each other: nothing is read ahead. */
-enum snapshot_result snapshot_part(struct snapshot_stream *s, struct bytes key,
+enum snapshot_result snapshot_read_value_part(struct snapshot_stream *s, struct bytes key,
                                    struct dump_part *part, struct buf *out)
 {
     if (!stream_begin(s)) return SNAPSHOT_E_IO;
     s->keys_only = true;
-    enum cut_read read = cut_read_part(&s->view, key, part, out);
-    lent_free(&s->lent);
-    return read == CUT_READ ? SNAPSHOT_END : SNAPSHOT_E_IO;
+    enum db_snapshot_read_result read = db_snapshot_read_part(&s->view, key, part, out);
+    row_copies_free(&s->lent);
+    return read == DB_SNAPSHOT_READ_OK ? SNAPSHOT_END : SNAPSHOT_E_IO;
 }
 
 enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs)
@@ -279,9 +279,9 @@ enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs
 
 /* ---- who has what ---- */
 
-uint32_t snapshot_holders(struct node *n, uint32_t group, uint16_t *node)
+uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node)
 {
-    const struct group *g = group_named(n, group);
+    const struct group *g = group_find(n, group);
     uint16_t leader = g ? group_leader_node(g) : 0;
     uint32_t count = 0;
     bool leads = false;
@@ -297,17 +297,17 @@ uint32_t snapshot_holders(struct node *n, uint32_t group, uint16_t *node)
     return count;
 }
 
-uint32_t snapshot_pieces(const struct cut_snapshot_part *p, int64_t wanted)
+uint32_t snapshot_range_count(const struct db_snapshot_meta_part *p, int64_t desired)
 {
     uint32_t width = (uint32_t)(p->slot_hi - p->slot_lo);
-    uint32_t pieces = (uint32_t)(((uint64_t)wanted * width + SLOT_COUNT / 2) / SLOT_COUNT);
+    uint32_t pieces = (uint32_t)(((uint64_t)desired * width + SLOT_COUNT / 2) / SLOT_COUNT);
     return pieces < 1 ? 1 : pieces > width ? width : pieces;
 }
 
-void snapshot_range(const struct cut_snapshot_part *p, uint32_t pieces, uint32_t k, uint16_t *lo,
+void snapshot_range(const struct db_snapshot_meta_part *p, uint32_t ranges, uint32_t k, uint16_t *lo,
                     uint16_t *hi)
 {
     uint32_t width = (uint32_t)(p->slot_hi - p->slot_lo);
-    *lo = (uint16_t)(p->slot_lo + k * width / pieces);
-    *hi = (uint16_t)(p->slot_lo + (k + 1) * width / pieces);
+    *lo = (uint16_t)(p->slot_lo + k * width / ranges);
+    *hi = (uint16_t)(p->slot_lo + (k + 1) * width / ranges);
 }

@@ -5,43 +5,43 @@
 #include "redis/internal/staged_copy.h"
 
 #define TRIES_MAX  3           /* that have all the time which they need */
-#define KEEP_EVERY (3000 * MS) /* leaders let go of what nobody asks about */
+#define KEEPALIVE_EVERY (3000 * MS) /* leaders let go of what nobody asks about */
 
 /* False: the transaction has ended meanwhile, or ends of this. */
-static bool goes_on(struct transaction *t, struct outcome got)
+static bool may_continue(struct transaction *t, struct parsed_reply result)
 {
     if (t->over || t->machine.phase != TXN_EVALUATING || !t->r) return false;
-    if (got.status == OUTCOME_DONE) return true;
-    if (outcome_passes(got) || got.status == OUTCOME_LOST || got.status == OUTCOME_UNKNOWN)
+    if (result.status == REPLY_STATUS_OK) return true;
+    if (reply_is_retryable(result) || result.status == REPLY_STATUS_TXNLOST || result.status == REPLY_STATUS_UNKNOWN)
         return transaction_retry(t), false;
     buf_clear(&t->reply);
-    reply_errorf(&(struct reply){&t->reply, t->r->version}, "%.*s", (int)got.bytes.size,
-                 (const char *)got.bytes.data);
-    transaction_refuse(t);
+    reply_errorf(&(struct reply){&t->reply, t->r->version}, "%.*s", (int)result.bytes.size,
+                 (const char *)result.bytes.data);
+    transaction_reject(t);
     return false;
 }
 
-static void answered(void *ctx, struct outcome got)
+static void on_reply(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
-    (void)got;
-    t->open--;
-    transaction_end_if_over(t);
+    (void)result;
+    t->in_flight--;
+    transaction_free_if_over(t);
 }
 
-static void was_read(void *ctx, struct outcome got);
+static void on_rows_read(void *ctx, struct parsed_reply result);
 
 static void read_next(struct transaction *t)
 {
     uint64_t now = t->node->now;
     if (t->tries < TRIES_MAX) *(t->view ? &t->wait_until : &t->deadline) = now + REQUEST_DEADLINE;
-    request_until(t->r, now + REQUEST_DEADLINE);
-    if (now >= t->ask_at) {
-        t->ask_at = now + KEEP_EVERY;
+    request_set_deadline(t->r, now + REQUEST_DEADLINE);
+    if (now >= t->keepalive_at) {
+        t->keepalive_at = now + KEEPALIVE_EVERY;
         for (uint32_t i = 0; i < t->parts; i++)
-            transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, answered);
+            transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, on_reply);
     }
-    transaction_read(t, t->copy.from, buf_bytes(&t->copy.lo), buf_bytes(&t->copy.hi), was_read);
+    transaction_read(t, t->copy.from, buf_bytes(&t->copy.lo), buf_bytes(&t->copy.hi), on_rows_read);
 }
 
 static void rewrite(struct buf *b, struct bytes s)
@@ -53,45 +53,45 @@ static void rewrite(struct buf *b, struct bytes s)
 static void finish(struct transaction *t)
 {
     struct buf row = {0};
-    if (t->copy.ahead.size != KEYS_EXPIRY_HEAD + 8) return transaction_retry(t);
-    rows_encode_one(buf_bytes(&t->copy.row), buf_bytes(&t->copy.ahead), &row);
+    if (t->copy.staged.size != KEYS_EXPIRY_HEAD + 8) return transaction_retry(t);
+    remote_rows_encode_one(buf_bytes(&t->copy.row), buf_bytes(&t->copy.staged), &row);
     struct reader r = reader_of(buf_bytes(&row));
-    (void)rows_add(t->rows, &r, true);
+    (void)remote_rows_add(t->rows, &r, true);
     buf_deinit(&row);
     transaction_evaluate(t);
 }
 
-static void was_staged(void *ctx, struct outcome got)
+static void on_rows_staged(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
-    if (goes_on(t, got)) {
-        rewrite(&t->copy.ahead, got.bytes);
+    if (may_continue(t, result)) {
+        rewrite(&t->copy.staged, result.bytes);
         bytes_equal(buf_bytes(&t->copy.lo), buf_bytes(&t->copy.hi)) ? finish(t) : read_next(t);
     }
-    answered(t, got);
+    on_reply(t, result);
 }
 
-static void was_read(void *ctx, struct outcome got)
+static void on_rows_read(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
-    if (goes_on(t, got)) {
-        const struct part *to = &t->part[t->copy.to];
-        struct reader r = reader_of(got.bytes);
+    if (may_continue(t, result)) {
+        const struct txn_participant *to = &t->part[t->copy.to];
+        struct reader r = reader_of(result.bytes);
         struct buf b = {0};
         (void)reader_take(&r, 24); /* what a LOCK tells before its rows */
         txn_put_id(&b, t->id), buf_u64(&b, to->token);
         struct bytes arg[] = {{b.data, 16},
                               {b.data + 16, 8},
-                              keys_user(buf_bytes(&t->copy.row), STAGE_HEAD),
-                              buf_bytes(&t->copy.ahead),
-                              {r.at, reader_left(&r)}};
+                              keys_suffix(buf_bytes(&t->copy.row), STAGED_COPY_HEAD),
+                              buf_bytes(&t->copy.staged),
+                              {r.at, reader_remaining(&r)}};
         (void)reader_blob(&r);
         rewrite(&t->copy.lo, reader_blob(&r)); /* where these end */
-        t->open++;
-        call_ask(t->node, to->group, "synod|stage", arg, 5, was_staged, t);
+        t->in_flight++;
+        router_send_args(t->node, to->group, "synod|stage", arg, 5, on_rows_staged, t);
         buf_deinit(&b);
     }
-    answered(t, got);
+    on_reply(t, result);
 }
 
 void transaction_copy(struct transaction *t, struct bytes row)
@@ -104,6 +104,6 @@ void transaction_copy(struct transaction *t, struct bytes row)
     rewrite(&t->copy.row, row);
     rewrite(&t->copy.lo, bytes_of(prefix, KEYS_SUB_HEAD));
     keys_sub(&t->copy.hi, be16_get(prefix), be64_get(prefix + 3) + 1, (struct bytes){0});
-    buf_clear(&t->copy.ahead);
+    buf_clear(&t->copy.staged);
     read_next(t);
 }

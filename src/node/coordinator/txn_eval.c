@@ -21,32 +21,32 @@
 #define WRITES_MAX        (256u << 20) /* ... or write */
 #define RECORD_SPARE      8192         /* of a Prepared record, besides effects and locks */
 #define FETCHES_MAX       100000u
-#define SCRIPT_TRIES_TIME 4            /* times lua-time-limit: of all evaluations of a command */
-#define TRIES_TIME        (10000 * MS) /* ... that comes to no keys but those that it names */
-#define NEAR_AFTER        4            /* rows of a collection: then twice as many come at once */
-#define NEAR_MAX          12           /* times */
-#define NEAR_BYTES        (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
-#define WALK_AT_ONCE      64                 /* groups, of a MiB each at most */
+#define SCRIPT_EVAL_TIME_FACTOR 4            /* times lua-time-limit: of all evaluations of a command */
+#define EVAL_TIME_MAX        (10000 * MS) /* ... that comes to no keys but those that it names */
+#define PREFETCH_AFTER        4            /* rows of a collection: then twice as many come at once */
+#define PREFETCH_DOUBLINGS_MAX          12           /* times */
+#define PREFETCH_BYTES_MAX        (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
+#define SCAN_PARALLEL_GROUPS_MAX      64                 /* groups, of a MiB each at most */
 #define GUESS_AFTER       4   /* keys that a script has used: who needs few gets just those */
-#define GUESS_TIMES       16u /* as many locks may be asked for, on a guess (script/key_discovery.c) */
+#define GUESS_FACTOR       16u /* as many locks may be asked for, on a guess (script/key_discovery.c) */
 
 /* A key that was only to be read is written to: it has expired, and whoever meets it deletes it.
  * Looks at the effects from `from` on. UINT32_MAX: none. */
-static uint32_t upgrade(struct transaction *t, const struct view *v, size_t from)
+static uint32_t upgrade_locks(struct transaction *t, const struct view *v, size_t from)
 {
     struct reader r = reader_of(bytes_of(v->effects.data + from, v->effects.size - from));
     struct effect e;
     uint32_t part = UINT32_MAX;
     while (effects_next(&r, &e) == 1) {
         bool meta = (e.op == EFFECT_PUT || e.op == EFFECT_DEL) && keys_is_meta(e.key);
-        struct item *item = meta ? transaction_item_of(t, keys_user(e.key, KEYS_META_HEAD)) : NULL;
+        struct txn_lock_item *item = meta ? transaction_item_of(t, keys_suffix(e.key, KEYS_META_HEAD)) : NULL;
         if (!item || item->mode == LOCK_EXCLUSIVE || (part != UINT32_MAX && part != item->part))
             continue;
         item->mode = LOCK_EXCLUSIVE;
         item->round = t->round;
         part = item->part;
     }
-    if (part != UINT32_MAX && !t->view && !t->roams) transaction_put_all_items(t);
+    if (part != UINT32_MAX && !t->view && !t->undeclared_keys) transaction_put_all_items(t);
     return part;
 }
 
@@ -63,7 +63,7 @@ static void effect_copy(struct buf *out, const struct effect *e)
 /* Rows of elements do not tell of which database they are, and their leader must know (WATCH). */
 static void put_databases(struct buf *out, uint16_t slot, uint64_t dbs)
 {
-    if (dbs == 1 || MUTANT(MUTANT_DB_UNTOLD)) return;
+    if (dbs == 1 || MUTANT(MUTANT_DB_WRITES_UNREPORTED)) return;
     for (; dbs; dbs &= dbs - 1) effects_count(out, slot, (uint8_t)__builtin_ctzll(dbs), 0);
 }
 
@@ -86,7 +86,7 @@ static void split_effects(struct transaction *t, const struct view *v)
 }
 
 /* How often rows of this one's collection were missing, one by one, in this command. */
-static uintptr_t missed_near(struct transaction *t, struct bytes row)
+static uintptr_t count_collection_miss(struct transaction *t, struct bytes row)
 {
     uint64_t collection = hash64(bytes_of(row.data, KEYS_SUB_HEAD), 0);
     uintptr_t times = (uintptr_t)map_get(&t->missed, collection) + 1;
@@ -96,24 +96,24 @@ static uintptr_t missed_near(struct transaction *t, struct bytes row)
 
 static void put_row(struct buf *out, struct bytes like, uint64_t id)
 {
-    elements_row_key(out, be16_get(like.data), be64_get(like.data + 3), id);
+    counted_map_row_key(out, be16_get(like.data), be64_get(like.data + 3), id);
 }
 
 /* A row of a collection is missing. Each costs a way to its group and an evaluation from the start,
  * so who needs many gets ever more of those beside it too: of those above it if the one below is
  * known, for then it is read upwards, else of those below. True: these, backwards. */
-static bool widen(struct transaction *t, struct buf *lo, struct buf *hi)
+static bool widen_fetch(struct transaction *t, struct buf *lo, struct buf *hi)
 {
     struct bytes row = buf_bytes(lo);
     uint64_t id;
-    if (hi->size || !elements_row_id(row, &id)) return false;
-    uintptr_t doubled = missed_near(t, row) / NEAR_AFTER;
-    if (!doubled || rows_bytes(t->rows) > NEAR_BYTES) return false;
+    if (hi->size || !counted_map_row_id(row, &id)) return false;
+    uintptr_t doubled = count_collection_miss(t, row) / PREFETCH_AFTER;
+    if (!doubled || remote_rows_bytes(t->rows) > PREFETCH_BYTES_MAX) return false;
 
-    uint32_t more = 1u << (doubled < NEAR_MAX ? doubled : NEAR_MAX);
+    uint32_t more = 1u << (doubled < PREFETCH_DOUBLINGS_MAX ? doubled : PREFETCH_DOUBLINGS_MAX);
     struct buf below = {0}, none = {0};
     put_row(&below, row, id ? id - 1 : 0);
-    rows_missing(t->rows, &below, &none, false);
+    remote_rows_missing(t->rows, &below, &none, false);
     bool up = !below.size;
     if (up) {
         put_row(hi, row, id < UINT64_MAX - more ? id + more : UINT64_MAX);
@@ -135,24 +135,24 @@ static void fetch_more(struct transaction *t, const struct view *v)
     uint32_t i = t->parts;
     buf_append_bytes(&lo, buf_bytes(&v->miss_lo));
     buf_append_bytes(&hi, buf_bytes(&v->miss_hi));
-    bool reverse = widen(t, &lo, &hi) || v->miss_reverse;
-    rows_missing(t->rows, &lo, &hi, reverse);
-    if (walk_is_page(buf_bytes(&lo))) transaction_plan_walk(t, buf_bytes(&lo));
+    bool reverse = widen_fetch(t, &lo, &hi) || v->miss_reverse;
+    remote_rows_missing(t->rows, &lo, &hi, reverse);
+    if (scan_txn_is_page(buf_bytes(&lo))) transaction_plan_scan(t, buf_bytes(&lo));
     if (lo.size >= 2 && be16_get(lo.data) < SLOT_COUNT)
         i = transaction_part_of(t, t->node->slot_group[be16_get(lo.data)]);
-    if (rows_bytes(t->rows) > ROWS_MAX) {
-        transaction_refuse_with(t, "ERR the transaction reads more than 128 MiB; do it in parts");
-    } else if (!budget_left(t->node)) {
-        transaction_refuse_with(t, TEXT_MEMORY);
+    if (remote_rows_bytes(t->rows) > ROWS_MAX) {
+        transaction_reject_with(t, "ERR the transaction reads more than 128 MiB; do it in parts");
+    } else if (!budget_available(t->node)) {
+        transaction_reject_with(t, ERR_MEMORY_BUDGET);
     } else if (i == t->parts) {
         transaction_retry(t); /* the map has changed meanwhile */
     } else {
-        struct part *p = &t->part[i];
+        struct txn_participant *p = &t->part[i];
         buf_deinit(&p->lo), buf_deinit(&p->hi);
         p->lo = lo, p->hi = hi;
         p->reverse = reverse;
         lo = hi = (struct buf){0};
-        transaction_event(t, TXN_EV_MORE, i);
+        transaction_event(t, TXN_EV_LOCK_MORE, i);
     }
     buf_deinit(&lo), buf_deinit(&hi);
 }
@@ -165,18 +165,18 @@ static void fetch_first_pages(struct transaction *t, struct bytes first)
     for (uint32_t i = 0; i < t->parts; i++) buf_clear(&t->part[i].lo), buf_clear(&t->part[i].hi);
     for (uint16_t slot = SLOT_COUNT; slot-- > 0;) {
         if (slot && group[slot] == group[slot - 1]) continue;
-        walk_page_at(&page, first, slot);
-        transaction_plan_walk(t, buf_bytes(&page));
-        walk_page_at(&t->part[transaction_part_of(t, group[slot])].lo, first, slot);
+        scan_txn_page_at(&page, first, slot);
+        transaction_plan_scan(t, buf_bytes(&page));
+        scan_txn_page_at(&t->part[transaction_part_of(t, group[slot])].lo, first, slot);
     }
     buf_deinit(&page);
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (t->part[i].lo.size) transaction_event(t, TXN_EV_MORE, i);
+        if (t->part[i].lo.size) transaction_event(t, TXN_EV_LOCK_MORE, i);
 }
 
 static bool fits(const struct transaction *t, const struct view *v)
 {
-    if (v->objid_next - MADE_OBJIDS > TXN_OBJECTS_MAX) return false;
+    if (v->objid_next - WRITE_SET_TEMP_ID_MIN > TXN_OBJECTS_MAX) return false;
     for (uint32_t i = 0; i < t->parts; i++)
         if (t->part[i].effects.size + t->part[i].items.size + RECORD_SPARE > t->node->effects_max)
             return false;
@@ -189,75 +189,75 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
     struct transaction *t = ctx;
     enum lock_mode mode = writes ? LOCK_EXCLUSIVE : LOCK_SHARED;
-    struct item *item = transaction_item_of(t, key);
+    struct txn_lock_item *item = transaction_item_of(t, key);
     bool planned = item && item->mode >= mode;
-    t->finds_keys = true;
-    if (planned && !(t->wants && item->round == t->round)) {
-        if (!t->wants && item->used_in != t->evaluations) t->used++;
+    t->discovers_keys = true;
+    if (planned && !(t->needs_locks && item->round == t->round)) {
+        if (!t->needs_locks && item->used_in != t->evaluations) t->keys_used++;
         item->used_in = t->evaluations;
         return true;
     }
-    if (!t->wants) t->round++;
-    t->wants = true;
-    if (!planned) transaction_plan_key(t, key, mode), t->found++;
-    uint32_t most = t->used < GUESS_AFTER ? 0 : GUESS_TIMES * t->used;
-    v->guesses = most > t->found ? most - t->found : 0;
+    if (!t->needs_locks) t->round++;
+    t->needs_locks = true;
+    if (!planned) transaction_plan_key(t, key, mode), t->keys_discovered++;
+    uint32_t most = t->keys_used < GUESS_AFTER ? 0 : GUESS_FACTOR * t->keys_used;
+    v->guesses = most > t->keys_discovered ? most - t->keys_discovered : 0;
     return false;
 }
 
 static void lock_more(struct transaction *t, uint32_t part)
 {
     buf_clear(&t->part[part].lo);
-    transaction_event(t, TXN_EV_MORE, part);
+    transaction_event(t, TXN_EV_LOCK_MORE, part);
 }
 
 bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
 {
-    bool any = false, *fresh = mem_zalloc((t->parts + 1) * sizeof *fresh);
+    bool any = false, *requested = mem_zalloc((t->parts + 1) * sizeof *requested);
     for (uint32_t i = 0; i < t->items; i++)
-        if (t->item[i].round == t->round) any = fresh[t->item[i].part] = true;
+        if (t->item[i].round == t->round) any = requested[t->item[i].part] = true;
     for (uint32_t i = 0; i < t->parts; i++)
-        if (t->part[i].asked_at < confirm_before) any = fresh[i] = true;
+        if (t->part[i].requested_at < confirm_before) any = requested[i] = true;
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (fresh[i]) lock_more(t, i);
-    mem_free(fresh);
+        if (requested[i]) lock_more(t, i);
+    mem_free(requested);
     return any;
 }
 
 /* What an evaluation lacks that missed: a key's lock, or rows. */
-static void go_on(struct transaction *t, const struct view *v)
+static void fetch_missing(struct transaction *t, const struct view *v)
 {
-    uint64_t most = SCRIPT_TRIES_TIME * script_engine_limits(t->node->scripts.engine)->time_ns;
-    if (!t->finds_keys) most = TRIES_TIME;
-    if (t->spent > most || ++t->fetches > FETCHES_MAX)
-        transaction_refuse_with(
+    uint64_t most = SCRIPT_EVAL_TIME_FACTOR * script_engine_limits(t->node->scripts.engine)->time_ns;
+    if (!t->discovers_keys) most = EVAL_TIME_MAX;
+    if (t->eval_ns > most || ++t->fetches > FETCHES_MAX)
+        transaction_reject_with(
             t, "ERR the transaction came to too many keys that it had not declared, or parts of "
                "large values, one after another; nothing was changed: declare keys, or do it in "
                "parts");
-    else if (t->wants && t->node->now < t->deadline && txn_queue_defer(t))
+    else if (t->needs_locks && t->node->now < t->deadline && txn_queue_defer(t))
         transaction_retry(t);
-    else if (t->wants)
+    else if (t->needs_locks)
         (void)transaction_lock_round(t, 0);
-    else if (walk_is_first(buf_bytes(&v->miss_lo)) && t->node->group_count <= WALK_AT_ONCE &&
-             rows_bytes(t->rows) < NEAR_BYTES)
+    else if (scan_txn_is_first_page(buf_bytes(&v->miss_lo)) && t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX &&
+             remote_rows_bytes(t->rows) < PREFETCH_BYTES_MAX)
         fetch_first_pages(t, buf_bytes(&v->miss_lo));
-    else if (stage_is_copy(buf_bytes(&v->miss_lo)))
+    else if (staged_copy_is_request(buf_bytes(&v->miss_lo)))
         transaction_copy(t, buf_bytes(&v->miss_lo));
     else
         fetch_more(t, v);
 }
 
-static bool is_about(const struct transaction *t, const struct command *cmd, uint16_t slot)
+static bool uses_locked_slot(const struct transaction *t, const struct command *cmd, uint16_t slot)
 {
     uint32_t part = transaction_part_of(t, t->node->slot_group[slot]);
     if (part == t->parts) return false;
     bool one_key = cmd->first && cmd->first == cmd->last &&
-                   !(cmd->flags & (CMD_NUMKEYS | CMD_ROAMS)) && !cmd->keys;
+                   !(cmd->flags & (CMD_NUMKEYS | CMD_UNDECLARED_KEYS)) && !cmd->keys;
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].part == part &&
             (!one_key || txn_slot(t->item[i].mode, t->item[i].key) == slot))
             return true;
-    return t->part[part].walks;
+    return t->part[part].scans;
 }
 
 /* It was sent as a command of one group, so those behind it did not wait. Was one of them about
@@ -265,32 +265,32 @@ static bool is_about(const struct transaction *t, const struct command *cmd, uin
 static bool is_overtaken(const struct transaction *t)
 {
     const struct client *c = t->r->client;
-    for (uint32_t i = c ? (uint32_t)(t->r->seq - c->answer_seq) + 1 : 0; c && i < c->answer_count;
+    for (uint32_t i = c ? (uint32_t)(t->r->seq - c->reply_seq) + 1 : 0; c && i < c->reply_count;
          i++) {
-        const struct answer *a = client_answer_at(c, i);
+        const struct queued_reply *a = client_reply_at(c, i);
         const struct request *o = a->request;
         if (o ? o->keyed && o->state != REQUEST_WAITING && !o->refused &&
-                    is_about(t, o->command, o->slot)
-              : a->ran && a->slot >= 0 && is_about(t, a->ran, (uint16_t)a->slot))
+                    uses_locked_slot(t, o->command, o->slot)
+              : a->evaluated_command && a->slot >= 0 && uses_locked_slot(t, a->evaluated_command, (uint16_t)a->slot))
             return true;
     }
     return false;
 }
 
-static void vote(struct transaction *t, const struct view *v)
+static void start_commit(struct transaction *t, const struct view *v)
 {
-    if (t->roams && is_overtaken(t)) return transaction_refuse_with(t, TEXT_OVERTAKEN);
-    if (t->node->call->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
-        return transaction_refuse_with(t, TEXT_ABANDONED);
+    if (t->undeclared_keys && is_overtaken(t)) return transaction_reject_with(t, ERR_OVERTAKEN);
+    if (t->node->router_hooks->abandoned(t->r) && !MUTANT(MUTANT_BLOCK_IN_TXN))
+        return transaction_reject_with(t, ERR_CLIENT_DISCONNECTED);
     txn_queue_leave(t); /* the successor's LOCK travels while this transaction commits */
-    if (t->view || t->roams) transaction_put_all_items(t);
+    if (t->view || t->undeclared_keys) transaction_put_all_items(t);
     split_effects(t, v);
-    buf_append_bytes(&t->notices, buf_bytes(&v->notices));
+    buf_append_bytes(&t->messages, buf_bytes(&v->messages));
     t->expired = v->expired;
     if (fits(t, v))
         transaction_event(t, TXN_EV_EVALUATED, 0);
     else
-        transaction_refuse_with(
+        transaction_reject_with(
             t, "ERR the transaction would write too much in one group; nothing was changed, do "
                "it in parts");
 }
@@ -298,13 +298,13 @@ static void vote(struct transaction *t, const struct view *v)
 static void reply_refused(struct transaction *t, const struct view *v)
 {
     buf_clear(&t->reply);
-    seat_reply_refused(&(struct reply){&t->reply, t->r->version}, v, WRITES_MAX);
+    replica_reply_refused(&(struct reply){&t->reply, t->r->version}, v, WRITES_MAX);
 }
 
 static void view_open(struct transaction *t, struct view *v)
 {
-    struct view_source source = rows_source(t->rows);
-    view_begin(v, &source, t->now_ms, t->seed, MADE_OBJIDS, 0, SLOT_COUNT);
+    struct view_source source = remote_rows_source(t->rows);
+    view_begin(v, &source, t->now_ms, t->seed, WRITE_SET_TEMP_ID_MIN, 0, SLOT_COUNT);
 }
 
 void transaction_open_view(struct transaction *t)
@@ -314,7 +314,7 @@ void transaction_open_view(struct transaction *t)
     view_open(t, t->view);
 }
 
-void transaction_equip(struct transaction *t, struct view *v)
+void transaction_prepare_view(struct transaction *t, struct view *v)
 {
     if (!t->view) view_open(t, v);
     t->mark = view_mark(v);
@@ -328,14 +328,14 @@ void transaction_equip(struct transaction *t, struct view *v)
     v->reply = &t->reply;
     v->reply_max = REPLY_MAX;
     v->scripts = script_engine_runner(t->node->scripts.engine);
-    node_equip(t->node, t->r->ticket, v);
+    node_prepare_view(t->node, t->r->user_id, v);
     v->db = t->r->db;
     v->touch = touch;
-    v->coordinates = v->watches_hold = true;
+    v->at_coordinator = v->watches_unchanged = true;
     v->interactive = t->view;
     v->touch_ctx = t;
-    t->wants = false;
-    t->used = 0;
+    t->needs_locks = false;
+    t->keys_used = 0;
     t->evaluations++;
 }
 
@@ -343,33 +343,33 @@ void transaction_run(struct transaction *t, struct view *v)
 {
     const struct request *r = t->r;
     struct reply out = {&t->reply, r->version};
-    t->nil ? once_nil(v, &r->args, &out) : command_run(r->command, v, &r->args, &out);
+    t->nil ? idempotency_run_watch_failed(v, &r->args, &out) : command_run(r->command, v, &r->args, &out);
     if (t->reply.size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
 }
 
 /* What the command of an open one did is as if it had not been said. */
-static void take_back(struct transaction *t, bool comes_again)
+static void undo_command(struct transaction *t, bool will_rerun)
 {
     if (!t->view) return;
     view_rewind(t->view, t->mark);
-    if (comes_again) t->view->random = t->random;
+    if (will_rerun) t->view->random = t->random;
 }
 
-static void ran(struct transaction *t, struct view *v)
+static void on_evaluated(struct transaction *t, struct view *v)
 {
-    if (t->trace) txn_trace_evaluated(t, v->missed ? "rows are missing" : "all commands are done");
+    if (t->trace) txn_trace_eval_end(t, v->missed ? "rows are missing" : "all commands are done");
     if (v->refused) {
         reply_refused(t, v);
-        if (v->refused == VIEW_INTERNAL_ERROR) return transaction_refuse(t); /* ends a BEGIN too */
-        take_back(t, false);
-        return t->view ? transaction_answer(t) : transaction_refuse(t);
+        if (v->refused == VIEW_INTERNAL_ERROR) return transaction_reject(t); /* ends a BEGIN too */
+        undo_command(t, false);
+        return t->view ? transaction_reply(t) : transaction_reject(t);
     }
-    if (v->missed) return take_back(t, true), go_on(t, v);
-    uint32_t more = upgrade(t, v, t->mark.effects);
-    if (more != UINT32_MAX) return take_back(t, true), lock_more(t, more);
-    if (t->view) return transaction_answer(t);
-    if (t->parts == 1) script_note_abroad(t->node, t->r->command, &t->r->args, false);
-    vote(t, v);
+    if (v->missed) return undo_command(t, true), fetch_missing(t, v);
+    uint32_t more = upgrade_locks(t, v, t->mark.effects);
+    if (more != UINT32_MAX) return undo_command(t, true), lock_more(t, more);
+    if (t->view) return transaction_reply(t);
+    if (t->parts == 1) script_note_cross_group(t->node, t->r->command, &t->r->args, false);
+    start_commit(t, v);
 }
 
 /* The command, or EXEC with all of its own; of an open one over what those before it have written.
@@ -379,29 +379,29 @@ static void evaluate(struct transaction *t, bool bounded)
     struct node *n = t->node;
     struct view *v = t->view ? t->view : &n->view;
     uint64_t before = io_now(n->io);
-    transaction_equip(t, v);
-    if (bounded) v->work_max = seat_work_max(n, t->r->command, &t->r->args);
+    transaction_prepare_view(t, v);
+    if (bounded) v->work_max = replica_inline_ns_max(n, t->r->command, &t->r->args);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = t->r};
     crash_note_push(&note);
     transaction_run(t, v);
     crash_note_pop(&note);
-    t->spent += io_now(n->io) - before;
+    t->eval_ns += io_now(n->io) - before;
     slice_spend(n, v->work, t->reply.size);
     slice_measure(n);
-    if (t->wants) {
+    if (t->needs_locks) {
         ASSERT(v->missed);         /* INV-SCRIPT-4 */
         v->refused = VIEW_ALLOWED; /* what is in the plan must be locked, whatever comes of it */
     }
-    if (v->refused != VIEW_LONG || !bounded) return ran(t, v);
-    take_back(t, true);
-    t->lengthy = true;
-    transaction_go_away(t);
+    if (v->refused != VIEW_LONG_RUNNING || !bounded) return on_evaluated(t, v);
+    undo_command(t, true);
+    t->long_running = true;
+    transaction_offload(t);
 }
 
-void transaction_ran_away(struct transaction *t, struct view *v)
+void transaction_offload_done(struct transaction *t, struct view *v)
 {
-    if (v->refused != VIEW_LOCKED) return ran(t, v);
-    take_back(t, true);
+    if (v->refused != VIEW_LOCKED) return on_evaluated(t, v);
+    undo_command(t, true);
     evaluate(t, false); /* as far as the keys that it lacks */
 }
 
@@ -415,35 +415,35 @@ static void commit(struct transaction *t)
     v->reply = NULL;
     v->work_max = UINT64_MAX;
     v->db = t->r->db;
-    node_equip(t->node, t->r->ticket, v);
+    node_prepare_view(t->node, t->r->user_id, v);
     if (t->token.size)
-        done = once_commit(v, buf_bytes(&t->token), &out);
+        done = idempotency_commit(v, buf_bytes(&t->token), &out);
     else
         reply_ok(&out);
     if (v->refused || done == VIEW_FOUND) { /* done before: what was said again is not done */
         if (v->refused) reply_refused(t, v);
-        transaction_answer(t);
-        transaction_event(t, TXN_EV_REFUSED, 0);
+        transaction_reply(t);
+        transaction_event(t, TXN_EV_REJECTED, 0);
     } else if (done == VIEW_MISS) {
         view_rewind(v, before);
-        go_on(t, v);
+        fetch_missing(t, v);
     } else {
-        vote(t, v);
+        start_commit(t, v);
     }
 }
 
 void transaction_evaluate(struct transaction *t)
 {
-    io_doing(t->node->io, t->r->command->name, UINT32_MAX);
+    io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
     if (t->node->wall_ms > t->now_ms) t->now_ms = t->node->wall_ms;
     if (t->view && !t->r->command->fn)
         commit(t);
-    else if (!budget_left(t->node)) /* its reply comes on top of its rows */
-        transaction_refuse_with(t, TEXT_MEMORY);
-    else if (t->lengthy)
-        transaction_go_away(t);
+    else if (!budget_available(t->node)) /* its reply comes on top of its rows */
+        transaction_reject_with(t, ERR_MEMORY_BUDGET);
+    else if (t->long_running)
+        transaction_offload(t);
     else if (slice_is_over(t->node))
-        transaction_give_way(t);
+        transaction_yield(t);
     else
         evaluate(t, true);
 }

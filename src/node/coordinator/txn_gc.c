@@ -8,35 +8,35 @@
 #define FORGET_AFTER (20 * MS)
 #define FORGET_BYTES 4096 /* of ids: no longer than that is waited */
 
-struct forgets {
+struct txn_gc {
     struct buf *ids; /* by group */
     uint32_t groups;
     struct node *node;
-    struct alarm alarm;
+    struct timer timer;
 };
 
-static void tell(struct node *n, uint32_t group)
+static void flush_group(struct node *n, uint32_t group)
 {
-    struct buf ids = n->forgets->ids[group];
-    n->forgets->ids[group] = (struct buf){0};
+    struct buf ids = n->txn_gc->ids[group];
+    n->txn_gc->ids[group] = (struct buf){0};
     struct bytes arg = buf_bytes(&ids);
-    call_ask(n, group, "synod|forget", &arg, 1, NULL, NULL);
+    router_send_args(n, group, "synod|forget", &arg, 1, NULL, NULL);
     buf_deinit(&ids);
 }
 
-static void tell_all(struct alarm *a)
+static void flush_all(struct timer *a)
 {
-    struct forgets *f = LIST_OF(a, struct forgets, alarm);
+    struct txn_gc *f = LIST_OF(a, struct txn_gc, timer);
     for (uint32_t i = 0; i < f->groups; i++)
-        if (f->ids[i].size) tell(f->node, i);
+        if (f->ids[i].size) flush_group(f->node, i);
 }
 
-void txn_forget_later(struct node *n, uint32_t group, struct txn_id id)
+void txn_gc_schedule(struct node *n, uint32_t group, struct txn_id id)
 {
-    if (!n->forgets)
-        n->forgets =
-            mem_dup(&(struct forgets){.node = n, .alarm.ring = tell_all}, sizeof *n->forgets);
-    struct forgets *f = n->forgets;
+    if (!n->txn_gc)
+        n->txn_gc =
+            mem_dup(&(struct txn_gc){.node = n, .timer.fire = flush_all}, sizeof *n->txn_gc);
+    struct txn_gc *f = n->txn_gc;
     if (group >= f->groups) {
         uint32_t groups = group + 64;
         f->ids = mem_realloc(f->ids, groups * sizeof *f->ids);
@@ -44,15 +44,15 @@ void txn_forget_later(struct node *n, uint32_t group, struct txn_id id)
         f->groups = groups;
     }
     txn_put_id(&f->ids[group], id);
-    alarm_set(&n->alarms, &f->alarm, n->now + FORGET_AFTER);
-    if (f->ids[group].size >= FORGET_BYTES) tell(n, group);
+    timer_set(&n->timers, &f->timer, n->now + FORGET_AFTER);
+    if (f->ids[group].size >= FORGET_BYTES) flush_group(n, group);
 }
 
-void txn_forget_free(struct node *n)
+void txn_gc_free(struct node *n)
 {
-    struct forgets *f = n->forgets;
+    struct txn_gc *f = n->txn_gc;
     for (uint32_t i = 0; f && i < f->groups; i++) buf_deinit(&f->ids[i]);
-    if (f) mem_free(f->ids), alarm_clear(&n->alarms, &f->alarm);
+    if (f) mem_free(f->ids), timer_cancel(&n->timers, &f->timer);
     mem_free(f);
-    n->forgets = NULL;
+    n->txn_gc = NULL;
 }

@@ -15,7 +15,7 @@
 #include <strings.h>
 
 #define TIMEOUT_MS     10000       /* of BEGIN without TIMEOUT */
-#define ASK_EVERY      (3000 * MS) /* whether all is still locked; its leaders wait for longer */
+#define KEEPALIVE_EVERY      (3000 * MS) /* whether all is still locked; its leaders wait for longer */
 #define CONFIRM_AFTER  (500 * MS)  /* half the time after which a leader takes a reader for idle */
 #define SAVEPOINTS_MAX 1000u
 #define NAME_MAX_SIZE  64u
@@ -31,49 +31,49 @@ struct session {
     bool read_only;
     bool keyed; /* a command had keys: the first of them is in slot `slot` */
     uint16_t slot;
-    char *why; /* it has */
+    char *abort_error; /* it has */
     struct savepoint *savepoint;
     uint32_t savepoints;
 };
 
 /* ---- making and ending ---- */
 
-static void savepoints_cut(struct session *s, uint32_t count)
+static void savepoints_truncate(struct session *s, uint32_t count)
 {
     while (s->savepoints > count) mem_free((void *)s->savepoint[--s->savepoints].name.data);
 }
 
 /* Its connection is as before BEGIN; what becomes of the transaction is up to the caller. */
-static void session_leave(struct client *c)
+static void session_detach(struct client *c)
 {
     struct session *s = c->session;
     if (s->t) s->t->session = NULL;
-    savepoints_cut(s, 0);
+    savepoints_truncate(s, 0);
     mem_free(s->savepoint);
-    mem_free(s->why);
+    mem_free(s->abort_error);
     mem_free(s);
     c->session = NULL;
 }
 
-void session_free(struct client *c)
+void txn_session_free(struct client *c)
 {
     struct transaction *t = c->session ? c->session->t : NULL;
     if (!c->session) return;
-    session_leave(c);
-    if (t && !c->node->dead) transaction_event(t, t->r ? TXN_EV_GIVE_UP : TXN_EV_REFUSED, 0);
+    session_detach(c);
+    if (t && !c->node->dead) transaction_event(t, t->r ? TXN_EV_GIVE_UP : TXN_EV_REJECTED, 0);
 }
 
-const struct client *session_client(const struct session *s)
+const struct client *txn_session_client(const struct session *s)
 {
     return s->client;
 }
 
-void session_ended(struct session *s, const char *why)
+void txn_session_aborted(struct session *s, const char *why)
 {
     s->t->session = NULL;
     s->t = NULL;
-    mem_free(s->why);
-    s->why = mem_strdup(why);
+    mem_free(s->abort_error);
+    s->abort_error = mem_strdup(why);
 }
 
 struct options {
@@ -88,9 +88,9 @@ static bool is_word(struct bytes b, const char *word)
 }
 
 /* An age that was given for a BEGIN RETRY: of the time in which a transaction can have begun. */
-static bool age_sound(struct node *n, int64_t age)
+static bool age_is_valid(struct node *n, int64_t age)
 {
-    uint64_t now = txn_age(n), most = (uint64_t)2 * SESSION_MS_MAX << 20;
+    uint64_t now = txn_age(n), most = (uint64_t)2 * TXN_SESSION_TIMEOUT_MS_MAX << 20;
     return age > 0 && (uint64_t)age <= now && now - (uint64_t)age <= most;
 }
 
@@ -98,20 +98,20 @@ static bool parse_begin(struct node *n, const struct cmd_args *a, struct options
                         struct reply *out)
 {
     *o =
-        (struct options){.timeout_ms = TIMEOUT_MS < n->begin_ms_max ? TIMEOUT_MS : n->begin_ms_max};
+        (struct options){.timeout_ms = TIMEOUT_MS < n->begin_timeout_ms_max ? TIMEOUT_MS : n->begin_timeout_ms_max};
     for (uint32_t i = 1; i < a->count; i += 2) {
         int64_t v = 0;
         bool more = i + 1 < a->count;
         if (more && is_word(a->v[i], "read") && is_word(a->v[i + 1], "only")) {
             o->read_only = true;
         } else if (more && is_word(a->v[i], "timeout")) {
-            if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > n->begin_ms_max) {
-                reply_errorf(out, "ERR TIMEOUT is 1 to %lld ms", (long long)n->begin_ms_max);
+            if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > n->begin_timeout_ms_max) {
+                reply_errorf(out, "ERR TIMEOUT is 1 to %lld ms", (long long)n->begin_timeout_ms_max);
                 return false;
             }
             o->timeout_ms = v;
         } else if (more && is_word(a->v[i], "retry")) {
-            if (!bytes_to_i64(a->v[i + 1], &v) || !age_sound(n, v)) {
+            if (!bytes_to_i64(a->v[i + 1], &v) || !age_is_valid(n, v)) {
                 reply_error(out, "ERR RETRY takes the number that a -TXNABORT of the last two "
                                  "hours named");
                 return false;
@@ -125,7 +125,7 @@ static bool parse_begin(struct node *n, const struct cmd_args *a, struct options
     return true;
 }
 
-void session_begin(struct client *c, const struct cmd_args *a, struct reply *out)
+void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     struct node *n = c->node;
     struct options o;
@@ -134,7 +134,7 @@ void session_begin(struct client *c, const struct cmd_args *a, struct reply *out
         return;
     }
     if (!parse_begin(n, a, &o, out)) return;
-    if (c->session) session_leave(c);
+    if (c->session) session_detach(c);
     struct session *s = c->session = mem_zalloc(sizeof *s);
     struct transaction *t = s->t = transaction_new(n, NULL);
     s->client = c;
@@ -142,20 +142,20 @@ void session_begin(struct client *c, const struct cmd_args *a, struct reply *out
     t->session = s;
     t->start = o.start ? o.start : txn_age(n);
     t->deadline = n->now + (uint64_t)o.timeout_ms * MS;
-    t->begun = t->free_of_room = true;
-    t->ask_at = n->now + ASK_EVERY;
+    t->begun = t->allowed_on_full_disk = true;
+    t->keepalive_at = n->now + KEEPALIVE_EVERY;
     t->now_ms = n->wall_ms;
-    txn_init_open(&t->machine);
+    txn_init_interactive(&t->machine);
     transaction_open_view(t);
     reply_ok(out);
 }
 
 /* ---- its commands ---- */
 
-static bool is_ended(struct client *c, struct reply *out)
+static bool reply_if_aborted(struct client *c, struct reply *out)
 {
     if (c->session->t) return false;
-    reply_error(out, c->session->why);
+    reply_error(out, c->session->abort_error);
     return true;
 }
 
@@ -168,12 +168,12 @@ static void command_start(struct transaction *t)
     uint64_t now = t->node->now;
     bool confirms = t->r->command->fn && now > CONFIRM_AFTER;
     t->round++;
-    t->fetches = t->found = 0;
-    t->spent = 0;
-    t->finds_keys = t->lengthy = false;
+    t->fetches = t->keys_discovered = 0;
+    t->eval_ns = 0;
+    t->discovers_keys = t->long_running = false;
     map_deinit(&t->missed);
     if (t->r->command->fn)
-        transaction_plan_more(t);
+        transaction_plan_command(t);
     else if (t->token.size)
         transaction_plan_token(t);
     if (!transaction_lock_round(t, confirms ? now - CONFIRM_AFTER : 0)) transaction_evaluate(t);
@@ -184,44 +184,44 @@ static struct request *session_request(struct client *c, const struct command *c
                                        const struct cmd_args *a)
 {
     struct transaction *t = c->session->t;
-    struct request *r = request_parent(c, cmd, a);
+    struct request *r = request_new_parent(c, cmd, a);
     r->children = 1; /* it has its own end */
-    transaction_take(t, r);
-    t->waits = true;
+    transaction_attach_request(t, r);
+    t->command_waiting = true;
     t->wait_until = c->node->now + REQUEST_DEADLINE;
     return r;
 }
 
-static void ask_again(struct transaction *t);
+static void send_keepalives(struct transaction *t);
 
-void session_look(struct transaction *t)
+void txn_session_tick(struct transaction *t)
 {
     struct node *n = t->node;
-    if (t->waits && t->r && !transaction_follows(t)) {
-        t->waits = false;
+    if (t->command_waiting && t->r && !transaction_must_wait(t)) {
+        t->command_waiting = false;
         t->r->begun = true;
         command_start(t);
-    } else if (transaction_idle(t) && n->now >= t->ask_at) {
-        t->ask_at = n->now + ASK_EVERY;
-        ask_again(t);
+    } else if (transaction_idle(t) && n->now >= t->keepalive_at) {
+        t->keepalive_at = n->now + KEEPALIVE_EVERY;
+        send_keepalives(t);
     }
 }
 
-bool session_reads_only(const struct client *c)
+bool txn_session_is_read_only(const struct client *c)
 {
     return c->session && c->session->read_only;
 }
 
-void session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
+void txn_session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                      struct reply *out)
 {
     struct session *s = c->session;
-    if (is_ended(c, out)) return;
+    if (reply_if_aborted(c, out)) return;
     int32_t slot = -1;
-    if (!route_group(c, cmd, a, &slot, out) && slot != SLOT_SEVERAL) return;
-    if (seat_refuses_full(c->node, cmd, a)) {
+    if (!route_group(c, cmd, a, &slot, out) && slot != SLOT_CROSS_GROUP) return;
+    if (replica_rejects_disk_full(c->node, cmd, a)) {
         c->node->stats.refused_full++;
-        reply_error(out, TEXT_FULL);
+        reply_error(out, ERR_DISK_FULL);
         return;
     }
     if (!s->keyed && cmd->first) {
@@ -234,44 +234,44 @@ void session_command(struct client *c, const struct command *cmd, const struct c
 
 /* ---- what its leaders say meanwhile ---- */
 
-static void still_locked(void *ctx, struct outcome got)
+static void on_keepalive_reply(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
-    if (got.status == OUTCOME_LOST && transaction_idle(t)) transaction_event(t, TXN_EV_GIVE_UP, 0);
-    t->open--;
-    transaction_end_if_over(t);
+    if (result.status == REPLY_STATUS_TXNLOST && transaction_idle(t)) transaction_event(t, TXN_EV_GIVE_UP, 0);
+    t->in_flight--;
+    transaction_free_if_over(t);
 }
 
 /* A leader lets go of what nobody asks about; and who has lost a lock need not wait for COMMIT to
  * hear of it. */
-static void ask_again(struct transaction *t)
+static void send_keepalives(struct transaction *t)
 {
     for (uint32_t i = 0; i < t->parts && transaction_idle(t); i++)
-        transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, still_locked);
+        transaction_read(t, i, (struct bytes){0}, (struct bytes){0}, on_keepalive_reply);
 }
 
 /* ---- its end ---- */
 
-static bool has_none(struct client *c, const char *what, struct reply *out)
+static bool reply_if_no_session(struct client *c, const char *command, struct reply *out)
 {
     if (c->session) return false;
-    reply_errorf(out, "ERR %s without BEGIN", what);
+    reply_errorf(out, "ERR %s without BEGIN", command);
     return true;
 }
 
-void session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
+void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
                     struct bytes token, struct reply *out)
 {
     struct session *s = c->session;
-    if (has_none(c, "COMMIT", out)) return;
-    if (!is_ended(c, out)) {
+    if (reply_if_no_session(c, "COMMIT", out)) return;
+    if (!reply_if_aborted(c, out)) {
         struct transaction *t = s->t;
         struct request *r = session_request(c, cmd, a);
         r->writes = view_wrote(t->view);
-        if (token.size && s->keyed && r->writes) keys_once(&t->token, s->slot, token);
+        if (token.size && s->keyed && r->writes) keys_idempotency(&t->token, s->slot, token);
         t->deadline = c->node->now + REQUEST_DEADLINE;
     }
-    session_leave(c);
+    session_detach(c);
 }
 
 static uint32_t savepoint_of(const struct session *s, struct bytes name)
@@ -281,11 +281,11 @@ static uint32_t savepoint_of(const struct session *s, struct bytes name)
     return i;
 }
 
-void session_savepoint(struct client *c, const struct cmd_args *a, struct reply *out)
+void txn_session_savepoint(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     struct session *s = c->session;
     struct bytes name = a->v[1];
-    if (has_none(c, "SAVEPOINT", out) || is_ended(c, out)) return;
+    if (reply_if_no_session(c, "SAVEPOINT", out) || reply_if_aborted(c, out)) return;
     if (name.size > NAME_MAX_SIZE || s->savepoints == SAVEPOINTS_MAX) {
         reply_errorf(out, "ERR a transaction has at most %u savepoints, with names of %u bytes",
                      SAVEPOINTS_MAX, NAME_MAX_SIZE);
@@ -306,20 +306,20 @@ static void rollback_to(struct session *s, struct bytes name, struct reply *out)
         return;
     }
     view_rewind(s->t->view, s->savepoint[i - 1].mark);
-    savepoints_cut(s, i);
+    savepoints_truncate(s, i);
     reply_ok(out);
 }
 
-void session_rollback(struct client *c, const struct cmd_args *a, struct reply *out)
+void txn_session_rollback(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     bool to = a->count == 3 && is_word(a->v[1], "to");
-    if (has_none(c, "ROLLBACK", out)) return;
+    if (reply_if_no_session(c, "ROLLBACK", out)) return;
     if (a->count > 1 && !to) {
         reply_error(out, "ERR syntax: ROLLBACK [TO savepoint]");
     } else if (to) {
-        if (!is_ended(c, out)) rollback_to(c->session, a->v[2], out);
+        if (!reply_if_aborted(c, out)) rollback_to(c->session, a->v[2], out);
     } else {
-        session_free(c);
+        txn_session_free(c);
         reply_ok(out);
     }
 }

@@ -2,25 +2,25 @@
  * those that have something locked, are prepared or are decided in a group that is led here. */
 #include "node/coordinator/txn_coordinator.h"
 
-#define LIFE ((1ull << 48) - 1) /* of id.who: the incarnation */
+#define INCARNATION_MASK ((1ull << 48) - 1) /* of id.who: the incarnation */
 
 static const char *const phases[] = {[TXN_LOCKING] = "locking",
                                      [TXN_EVALUATING] = "evaluating",
-                                     [TXN_FIRMING] = "holding",
-                                     [TXN_HOLDING] = "holding",
+                                     [TXN_VALIDATING_WRITERS] = "holding",
+                                     [TXN_VALIDATING_READERS] = "holding",
                                      [TXN_VOTING] = "voting",
                                      [TXN_RESOLVING] = "resolving",
-                                     [TXN_WITNESSING] = "witnessing",
+                                     [TXN_CONFIRMING_ABORT] = "witnessing",
                                      [TXN_APPLYING] = "applying",
                                      [TXN_DECIDING] = "deciding",
                                      [TXN_FINISHING] = "finishing",
-                                     [TXN_OVER] = "over"};
+                                     [TXN_DONE] = "over"};
 static const char *const states[] = {
     [LOCK_OPEN] = "open", [LOCK_PREPARED] = "prepared", [LOCK_DECIDED] = "decided"};
 
 void txn_put_name(struct buf *out, struct txn_id id)
 {
-    buf_printf(out, "%u.%llu.%llu", txn_node(id), (unsigned long long)(id.who & LIFE),
+    buf_printf(out, "%u.%llu.%llu", txn_node(id), (unsigned long long)(id.coordinator & INCARNATION_MASK),
                (unsigned long long)id.seq);
 }
 
@@ -35,7 +35,7 @@ bool txn_get_name(struct bytes name, struct txn_id *id)
         if (digit && v[at] > (UINT64_MAX - 9) / 10) return false;
         if (digit) v[at] = v[at] * 10 + (uint64_t)(name.data[i] - '0');
     }
-    if (at != 2 || !digits || v[0] > UINT16_MAX || v[1] > LIFE) return false;
+    if (at != 2 || !digits || v[0] > UINT16_MAX || v[1] > INCARNATION_MASK) return false;
     *id = (struct txn_id){v[0] << 48 | v[1], v[2]};
     return true;
 }
@@ -77,7 +77,7 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
 static void put_coordinated(const struct transaction *t, struct reply *out)
 {
     const struct node *n = t->node;
-    const struct client *c = t->session ? session_client(t->session) : t->r ? t->r->client : NULL;
+    const struct client *c = t->session ? txn_session_client(t->session) : t->r ? t->r->client : NULL;
     put_head(out, t->id, "coordinator", txn_phase_name(t), (n->now - t->began_at) / MS, c,
              t->parts);
     for (uint32_t i = 0; i < t->parts; i++) reply_i64(out, t->part[i].group);

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
-struct txn_away {
+struct txn_offload {
     struct budget_work job;
     struct slice_waiter slice;
     struct transaction *t;
@@ -12,7 +12,7 @@ struct txn_away {
     struct view own;     /* unless it is an open one, which has a view */
 };
 
-static struct view *view_of(struct txn_away *a)
+static struct view *view_of(struct txn_offload *a)
 {
     return a->t->view ? a->t->view : &a->own;
 }
@@ -20,20 +20,20 @@ static struct view *view_of(struct txn_away *a)
 /* More keys are for the reactor to ask for. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
-    const struct item *item = transaction_item_of(ctx, key);
+    const struct txn_lock_item *item = transaction_item_of(ctx, key);
     if (!item || item->mode < (writes ? LOCK_EXCLUSIVE : LOCK_SHARED)) v->refused = VIEW_LOCKED;
     return !v->refused;
 }
 
 static void run(void *ctx)
 {
-    struct txn_away *a = ctx;
+    struct txn_offload *a = ctx;
     transaction_run(a->t, view_of(a));
 }
 
-static void away_end(struct txn_away *a)
+static void txn_offload_free(struct txn_offload *a)
 {
-    if (a->slice.go) list_remove(&a->slice.link);
+    if (a->slice.resume) list_remove(&a->slice.link);
     view_deinit(&a->own);
     users_release(a->users);
     mem_free(a);
@@ -41,51 +41,51 @@ static void away_end(struct txn_away *a)
 
 static void done(void *ctx)
 {
-    struct txn_away *a = ctx;
+    struct txn_offload *a = ctx;
     struct transaction *t = a->t;
-    node_begin(t->node);
-    io_doing(t->node->io, t->r->command->name, UINT32_MAX);
-    t->away = NULL;
-    if (t->given_up)
+    node_begin_event(t->node);
+    io_set_activity(t->node->io, t->r->command->name, UINT32_MAX);
+    t->offload = NULL;
+    if (t->abort_pending)
         transaction_event(t, TXN_EV_GIVE_UP, 0);
-    else if (a->job.starved)
-        transaction_refuse_with(t, TEXT_MEMORY);
+    else if (a->job.over_budget)
+        transaction_reject_with(t, ERR_MEMORY_BUDGET);
     else
-        transaction_ran_away(t, view_of(a));
-    away_end(a);
-    transaction_end_if_over(t);
+        transaction_offload_done(t, view_of(a));
+    txn_offload_free(a);
+    transaction_free_if_over(t);
 }
 
-void transaction_go_away(struct transaction *t)
+void transaction_offload(struct transaction *t)
 {
-    struct txn_away *a = t->away = mem_zalloc(sizeof *a);
-    *a = (struct txn_away){.job.locks = true, .t = t};
+    struct txn_offload *a = t->offload = mem_zalloc(sizeof *a);
+    *a = (struct txn_offload){.job.holds_locks = true, .t = t};
     struct view *v = view_of(a);
-    transaction_equip(t, v);
-    a->users = seat_equip_away(t->node, t->r->ticket, v);
+    transaction_prepare_view(t, v);
+    a->users = replica_prepare_offload_view(t->node, t->r->user_id, v);
     v->touch = touch;
-    a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .asked = true};
-    t->node->stats.away++;
-    budget_work(t->node, &a->job);
+    a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
+    t->node->stats.offloaded++;
+    budget_work_submit(t->node, &a->job);
 }
 
-static void slice_came(struct slice_waiter *w)
+static void on_time_slice(struct slice_waiter *w)
 {
-    struct transaction *t = LIST_OF(w, struct txn_away, slice)->t;
-    away_end(t->away);
-    t->away = NULL;
-    t->given_up ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
-    transaction_end_if_over(t);
+    struct transaction *t = LIST_OF(w, struct txn_offload, slice)->t;
+    txn_offload_free(t->offload);
+    t->offload = NULL;
+    t->abort_pending ? transaction_event(t, TXN_EV_GIVE_UP, 0) : transaction_evaluate(t);
+    transaction_free_if_over(t);
 }
 
-void transaction_give_way(struct transaction *t)
+void transaction_yield(struct transaction *t)
 {
-    struct txn_away *a = t->away = mem_zalloc(sizeof *a);
-    *a = (struct txn_away){.slice.go = slice_came, .t = t};
+    struct txn_offload *a = t->offload = mem_zalloc(sizeof *a);
+    *a = (struct txn_offload){.slice.resume = on_time_slice, .t = t};
     slice_wait(t->node, &a->slice);
 }
 
-void transaction_away_free(struct transaction *t)
+void transaction_offload_free(struct transaction *t)
 {
-    if (t->away) away_end(t->away);
+    if (t->offload) txn_offload_free(t->offload);
 }

@@ -13,7 +13,7 @@ struct planning {
     enum lock_mode mode;
 };
 
-static void item_room(struct transaction *t)
+static void items_reserve(struct transaction *t)
 {
     if (t->items < t->item_capacity) return;
     t->item_capacity = t->item_capacity ? 2 * t->item_capacity : 16;
@@ -24,8 +24,8 @@ static void plan_key(void *ctx, struct bytes key)
 {
     struct planning *p = ctx;
     struct transaction *t = p->t;
-    item_room(t);
-    t->item[t->items++] = (struct item){.key = key, .mode = (uint8_t)p->mode};
+    items_reserve(t);
+    t->item[t->items++] = (struct txn_lock_item){.key = key, .mode = (uint8_t)p->mode};
 }
 
 static void plan_command(void *ctx, const struct command *c, const struct cmd_args *a)
@@ -37,7 +37,7 @@ static void plan_command(void *ctx, const struct command *c, const struct cmd_ar
 
 static int item_order(const void *a, const void *b)
 {
-    const struct item *x = a, *y = b;
+    const struct txn_lock_item *x = a, *y = b;
     int c = (x->mode == LOCK_RECORD) - (y->mode == LOCK_RECORD);
     if (!c) c = bytes_compare(x->key, y->key);
     return c ? c : (int)y->mode - (int)x->mode;
@@ -67,7 +67,7 @@ static uint32_t part_add(struct transaction *t, uint32_t group)
         t->part_capacity = t->part_capacity ? 2 * t->part_capacity : 4;
         t->part = mem_realloc(t->part, t->part_capacity * sizeof *t->part);
     }
-    t->part[t->parts] = (struct part){.group = group};
+    t->part[t->parts] = (struct txn_participant){.group = group};
     map_put(&t->part_of, group, (void *)(uintptr_t)(t->parts + 1));
     return t->parts++;
 }
@@ -89,7 +89,7 @@ static uint32_t item_place(const struct transaction *t, struct bytes key)
     uint32_t lo = 0, hi = t->items;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
-        const struct item *item = &t->item[mid];
+        const struct txn_lock_item *item = &t->item[mid];
         if (item->mode != LOCK_RECORD && bytes_compare(item->key, key) < 0)
             lo = mid + 1;
         else
@@ -98,7 +98,7 @@ static uint32_t item_place(const struct transaction *t, struct bytes key)
     return lo;
 }
 
-struct item *transaction_item_of(const struct transaction *t, struct bytes key)
+struct txn_lock_item *transaction_item_of(const struct transaction *t, struct bytes key)
 {
     uint32_t i = item_place(t, key);
     bool is = i < t->items && t->item[i].mode != LOCK_RECORD && bytes_equal(t->item[i].key, key);
@@ -108,7 +108,7 @@ struct item *transaction_item_of(const struct transaction *t, struct bytes key)
 static void plan_watch(void *ctx, struct bytes key, struct bytes watch)
 {
     struct transaction *t = ctx;
-    const struct item *item = transaction_item_of(t, key);
+    const struct txn_lock_item *item = transaction_item_of(t, key);
     if (item) buf_append_bytes(&t->part[item->part].watches, watch);
 }
 
@@ -128,11 +128,11 @@ void transaction_plan_keys(struct transaction *t)
     const struct request *r = t->r;
     struct planning p = {.t = t};
     struct cmd_args a;
-    const struct command *c = once_request(r->command, &r->args, &a);
+    const struct command *c = idempotency_unwrap(r->command, &r->args, &a);
     if (t->items) return;
     if (!t->nil) plan_keys(&p, c, &a);
     p.mode = LOCK_RECORD;
-    if (txn_row(r->command, &r->args, &t->token)) plan_key(&p, buf_bytes(&t->token));
+    if (txn_row_key(r->command, &r->args, &t->token)) plan_key(&p, buf_bytes(&t->token));
     plan_sort(t);
 }
 
@@ -140,25 +140,25 @@ void transaction_plan(struct transaction *t)
 {
     const struct request *r = t->r;
     struct cmd_args a;
-    const struct command *c = once_request(r->command, &r->args, &a);
+    const struct command *c = idempotency_unwrap(r->command, &r->args, &a);
     transaction_plan_keys(t);
     plan_parts(t);
     if (c->kind == CMD_IS_BATCH && !t->nil) multi_watched_each(a.v[2], plan_watch, t);
-    t->free_of_room = !(r->command->flags & CMD_DENYOOM);
+    t->allowed_on_full_disk = !(r->command->flags & CMD_DENYOOM);
     transaction_put_all_items(t);
 }
 
 /* ---- of an open one ---- */
 
-static void join_key(void *ctx, struct bytes key)
+static void add_key(void *ctx, struct bytes key)
 {
     struct planning *p = ctx;
     struct transaction *t = p->t;
     uint32_t i = item_place(t, key);
     if (i == t->items || !bytes_equal(t->item[i].key, key)) {
-        item_room(t);
+        items_reserve(t);
         memmove(&t->item[i + 1], &t->item[i], (t->items++ - i) * sizeof *t->item);
-        t->item[i] = (struct item){.key = bytes_of(mem_dup(key.data, key.size), key.size),
+        t->item[i] = (struct txn_lock_item){.key = bytes_of(mem_dup(key.data, key.size), key.size),
                                    .mode = (uint8_t)p->mode,
                                    .part = UINT32_MAX,
                                    .round = t->round,
@@ -181,45 +181,45 @@ uint32_t transaction_plan_group(struct transaction *t, uint32_t group)
 
 struct command_planning {
     struct transaction *t;
-    struct key_needs needs;
+    struct acl_key_access needs;
     uint32_t keys; /* so far */
 };
 
 /* A key that the command only reads, such as the source of COPY, gets a shared lock. The right to
  * read a key would otherwise be enough to keep writers from it until the transaction ends. */
-static void join_command_key(void *ctx, struct bytes key)
+static void add_command_key(void *ctx, struct bytes key)
 {
     struct command_planning *p = ctx;
     uint8_t need = p->keys++ ? p->needs.others : p->needs.first;
-    join_key(&(struct planning){p->t, need & NEED_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED}, key);
+    add_key(&(struct planning){p->t, need & ACL_ACCESS_WRITE ? LOCK_EXCLUSIVE : LOCK_SHARED}, key);
 }
 
-void transaction_plan_more(struct transaction *t)
+void transaction_plan_command(struct transaction *t)
 {
     const struct request *r = t->r;
-    struct command_planning p = {t, needs_of_keys(r->command, &r->args)};
-    (void)command_keys(r->command, &r->args, join_command_key, &p);
+    struct command_planning p = {t, acl_required_key_access(r->command, &r->args)};
+    (void)command_keys(r->command, &r->args, add_command_key, &p);
     for (uint32_t i = 0; i < t->items; i++)
         if (t->item[i].part == UINT32_MAX)
             t->item[i].part =
                 transaction_plan_group(t, t->node->slot_group[slot_of(t->item[i].key)]);
-    if (r->command->flags & CMD_DENYOOM) t->free_of_room = false;
+    if (r->command->flags & CMD_DENYOOM) t->allowed_on_full_disk = false;
 }
 
 void transaction_plan_key(struct transaction *t, struct bytes key, enum lock_mode mode)
 {
     struct planning p = {t, mode};
-    t->roams = true;
-    join_key(&p, key);
-    struct item *item = transaction_item_of(t, key);
+    t->undeclared_keys = true;
+    add_key(&p, key);
+    struct txn_lock_item *item = transaction_item_of(t, key);
     if (item->part == UINT32_MAX)
         item->part = transaction_plan_group(t, t->node->slot_group[slot_of(key)]);
 }
 
-void transaction_plan_walk(struct transaction *t, struct bytes page)
+void transaction_plan_scan(struct transaction *t, struct bytes page)
 {
     uint32_t i = transaction_plan_group(t, t->node->slot_group[be16_get(page.data)]);
-    t->roams = t->part[i].walks = true;
+    t->undeclared_keys = t->part[i].scans = true;
     memcpy(t->part[i].slot, page.data, 2);
 }
 
@@ -227,16 +227,16 @@ void transaction_plan_walk(struct transaction *t, struct bytes page)
 void transaction_plan_token(struct transaction *t)
 {
     struct bytes row = buf_bytes(&t->token);
-    item_room(t);
+    items_reserve(t);
     t->item[t->items++] =
-        (struct item){.key = bytes_of(mem_dup(row.data, row.size), row.size),
+        (struct txn_lock_item){.key = bytes_of(mem_dup(row.data, row.size), row.size),
                       .mode = LOCK_RECORD,
                       .part = transaction_plan_group(t, t->node->slot_group[be16_get(row.data)]),
                       .round = t->round,
                       .owned = true};
 }
 
-static void put_item(struct transaction *t, const struct item *item)
+static void put_item(struct transaction *t, const struct txn_lock_item *item)
 {
     locks_put_item(&t->part[item->part].items, (enum lock_mode)item->mode, item->key);
 }
@@ -251,9 +251,9 @@ void transaction_put_items(struct transaction *t, uint32_t i)
 void transaction_put_all_items(struct transaction *t)
 {
     for (uint32_t i = 0; i < t->parts; i++) {
-        struct part *p = &t->part[i];
+        struct txn_participant *p = &t->part[i];
         buf_clear(&p->items);
-        if (p->walks) locks_put_item(&p->items, LOCK_GROUP, bytes_of(p->slot, 2));
+        if (p->scans) locks_put_item(&p->items, LOCK_GROUP, bytes_of(p->slot, 2));
     }
     for (uint32_t k = 0; k < t->items; k++) put_item(t, &t->item[k]);
 }

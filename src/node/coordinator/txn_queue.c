@@ -9,7 +9,7 @@
 #define OUTLIER_FACTOR  4u
 #define RUN_TIME_MIN    (50 * MS) /* a transaction starts only with this much time left, */
 #define RUN_TIME_MAX    (3000 * MS)
-#define RUN_TIME_TURNS  8u          /* ... plus this many service times */
+#define RUN_TIME_SERVICE_TIMES  8u          /* ... plus this many service times */
 #define BLOCKED_AFTER   (250 * MS)  /* of waiting for a lock */
 #define PASS_ON_AFTER   (1000 * MS) /* without progress: a key that may be free changes owner */
 #define STALLED_AFTER   (3000 * MS) /* without progress: the cause is a lock, not the load */
@@ -67,7 +67,7 @@ static struct key_queue *queue_of(const struct queue_entry *e, const struct queu
 }
 
 /* The hash includes the slot, because hand_over needs all keys of a FIFO to be in one group. */
-static struct queue_key key_of(const struct item *item)
+static struct queue_key key_of(const struct txn_lock_item *item)
 {
     uint16_t slot = slot_of(item->key);
     return (struct queue_key){hash64(item->key, 0) * SLOT_COUNT + slot, slot,
@@ -114,7 +114,7 @@ static bool is_blocked(const struct queue_entry *e, const struct queue_key *k)
  * BEGIN would fill the FIFOs of keys that are available. */
 static bool has_blocked_key(const struct queue_entry *e)
 {
-    for (uint32_t i = 0; i < e->keys && !MUTANT(MUTANT_ADMISSION_HOSTAGE); i++)
+    for (uint32_t i = 0; i < e->keys && !MUTANT(MUTANT_ADMISSION_BLOCKS_FREE_KEYS); i++)
         if (is_blocked(e, &e->key[i])) return true;
     return false;
 }
@@ -145,7 +145,7 @@ static void start(struct queue_entry *e)
     e->state = ENTRY_READY;
     e->started_at = e->t->node->now;
     own_free_keys(e);
-    if (e->arrival && !MUTANT(MUTANT_ADMISSION_NO_WAKE)) transaction_look_at(e->t, e->t->node->now);
+    if (e->arrival && !MUTANT(MUTANT_ADMISSION_NO_WAKE)) transaction_tick_at(e->t, e->t->node->now);
 }
 
 static void unlink_waiter(struct queue_entry *e)
@@ -159,7 +159,7 @@ static void unlink_waiter(struct queue_entry *e)
 static void refuse(struct queue_entry *e)
 {
     e->state = ENTRY_REFUSED;
-    transaction_look_at(e->t, e->t->node->now);
+    transaction_tick_at(e->t, e->t->node->now);
 }
 
 /* Refuses the newest waiters while the FIFO holds more work than the configured wait. */
@@ -221,7 +221,7 @@ static void place(struct queue_entry *e, bool written_keys_only)
 /* ---- releasing ---- */
 
 /* One slow owner, as in a failover, must not make the FIFO look long. */
-static void note_progress(struct key_queue *q, uint64_t now)
+static void record_progress(struct key_queue *q, uint64_t now)
 {
     uint64_t took = now - q->owner->started_at;
     uint64_t most = OUTLIER_FACTOR * (q->last_ns > q->service_ns ? q->last_ns : q->service_ns);
@@ -233,7 +233,7 @@ static void note_progress(struct key_queue *q, uint64_t now)
 
 static bool would_miss_deadline(const struct queue_entry *e, const struct key_queue *q)
 {
-    uint64_t needs = RUN_TIME_MIN + RUN_TIME_TURNS * q->service_ns;
+    uint64_t needs = RUN_TIME_MIN + RUN_TIME_SERVICE_TIMES * q->service_ns;
     return e->t->node->now + (needs < RUN_TIME_MAX ? needs : RUN_TIME_MAX) > e->t->deadline;
 }
 
@@ -250,7 +250,7 @@ static void move_to_blocked_key(struct queue_entry *e, const struct key_queue *f
 static void hand_over(struct key_queue *q, const struct queue_key *k, const struct node *n,
                       bool progress)
 {
-    if (progress) note_progress(q, n->now);
+    if (progress) record_progress(q, n->now);
     q->owner = NULL;
     while (!q->owner && !list_empty(&q->waiting)) {
         struct queue_entry *e = LIST_OF(q->waiting.next, struct queue_entry, link);
@@ -293,7 +293,7 @@ void txn_queue_leave(struct transaction *t)
 {
     struct queue_entry *e = t->queued;
     if (!e) return;
-    bool progress = e->state == ENTRY_RUNNING && t->node->now < t->deadline && t->r && !t->r->gone;
+    bool progress = e->state == ENTRY_RUNNING && t->node->now < t->deadline && t->r && !t->r->abandoned;
     if (e->queue) unlink_waiter(e);
     release_all(e, progress);
     mem_free(e->key);
@@ -310,7 +310,7 @@ static uint32_t part_of(const struct transaction *t, const struct queue_key *k)
 static bool awaits_lock(const struct transaction *t, const struct queue_key *k)
 {
     uint32_t part = part_of(t, k);
-    return part < t->parts && t->state[part].open;
+    return part < t->parts && t->state[part].outstanding;
 }
 
 /* The key may be free, because another key of its group may be the locked one. The owner passes it
@@ -356,10 +356,10 @@ static uint64_t blocked_after_ns(const struct queue_entry *e)
 void txn_queue_check_blocked(struct transaction *t)
 {
     struct queue_entry *e = t->queued;
-    if (!e || e->state != ENTRY_RUNNING || MUTANT(MUTANT_ADMISSION_HOSTAGE)) return;
+    if (!e || e->state != ENTRY_RUNNING || MUTANT(MUTANT_ADMISSION_BLOCKS_FREE_KEYS)) return;
     bool due = t->node->now >= e->check_at, writes = false;
     if (due) e->check_at = t->node->now + BLOCKED_AFTER;
-    transaction_look_at(t, e->check_at);
+    transaction_tick_at(t, e->check_at);
     if (!due || !t->begun || t->machine.phase != TXN_LOCKING) return;
     for (uint32_t i = 0; i < e->keys; i++) writes |= e->key[i].writes;
     if (writes) mark_blocked(e);
@@ -401,7 +401,7 @@ static bool is_abandoned(const struct transaction *t)
 enum txn_admission txn_queue_admit(struct transaction *t)
 {
     struct node *n = t->node;
-    if (!t->queued && (!t->r->client || t->r->command->awaits)) return TXN_ADMIT_START;
+    if (!t->queued && (!t->r->client || t->r->command->blocks_on)) return TXN_ADMIT_START;
     if (!t->queued) enter(t);
     struct queue_entry *e = t->queued;
     uint64_t refuse_at = t->began_at + n->config.txn_queue_ms * MS / REFUSAL_DELAY_DIVISOR;
@@ -409,7 +409,7 @@ enum txn_admission txn_queue_admit(struct transaction *t)
     case ENTRY_WAITING: return n->now > t->deadline ? refusal_of(e) : TXN_ADMIT_WAIT;
     case ENTRY_REFUSED:
         if (n->now >= refuse_at) return refusal_of(e);
-        transaction_look_at(t, refuse_at);
+        transaction_tick_at(t, refuse_at);
         return TXN_ADMIT_WAIT;
     case ENTRY_READY:
         if (is_abandoned(t)) return TXN_ADMIT_OVERLOAD;

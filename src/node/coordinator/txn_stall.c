@@ -13,7 +13,7 @@
 
 #include <inttypes.h>
 
-#define PATIENCE      (250 * MS)  /* of a first attempt; four times as long after each stall */
+#define STALL_TIMEOUT      (250 * MS)  /* of a first attempt; four times as long after each stall */
 #define STALLS_MAX    3           /* by then the patience exceeds the deadline */
 #define PROBE_TIMEOUT (1000 * MS) /* longer than a failover */
 
@@ -23,23 +23,23 @@
 static bool may_stall(const struct transaction *t)
 {
     uint8_t phase = t->machine.phase;
-    bool waits = phase == TXN_LOCKING || phase == TXN_FIRMING || phase == TXN_HOLDING;
-    return waits && t->stall.holds_since && !t->over && !MUTANT(MUTANT_LOCK_HOSTAGE);
+    bool waits = phase == TXN_LOCKING || phase == TXN_VALIDATING_WRITERS || phase == TXN_VALIDATING_READERS;
+    return waits && t->stall.locked_since && !t->over && !MUTANT(MUTANT_LOCK_STALLED_KEEPS_LOCKS);
 }
 
 /* A large transaction also waits for as long as it has worked, because an abort loses that work. */
-static uint64_t part_due(const struct transaction *t, const struct part *p)
+static uint64_t part_due(const struct transaction *t, const struct txn_participant *p)
 {
     const struct txn_stall *s = &t->stall;
-    if (t->view) return (p->asked_at > s->probed_at ? p->asked_at : s->probed_at) + PATIENCE;
-    uint64_t worked = p->asked_at > s->holds_since ? p->asked_at - s->holds_since : 0;
-    return p->asked_at + (PATIENCE << 2 * s->count) + worked;
+    if (t->view) return (p->requested_at > s->probed_at ? p->requested_at : s->probed_at) + STALL_TIMEOUT;
+    uint64_t worked = p->requested_at > s->locked_since ? p->requested_at - s->locked_since : 0;
+    return p->requested_at + (STALL_TIMEOUT << 2 * s->count) + worked;
 }
 
-void transaction_stall_asked(struct transaction *t, uint32_t part)
+void transaction_stall_on_request(struct transaction *t, uint32_t part)
 {
-    t->part[part].asked_at = t->node->now;
-    if (may_stall(t)) transaction_look_at(t, part_due(t, &t->part[part]));
+    t->part[part].requested_at = t->node->now;
+    if (may_stall(t)) transaction_tick_at(t, part_due(t, &t->part[part]));
 }
 
 /* Returns the unanswered part that is due first. There is one if may_stall. */
@@ -47,17 +47,17 @@ static uint32_t slowest_part(const struct transaction *t)
 {
     uint32_t slowest = 0;
     for (uint32_t i = 1; i < t->parts; i++)
-        if (t->state[i].open &&
-            (!t->state[slowest].open || t->part[i].asked_at < t->part[slowest].asked_at))
+        if (t->state[i].outstanding &&
+            (!t->state[slowest].outstanding || t->part[i].requested_at < t->part[slowest].requested_at))
             slowest = i;
     return slowest;
 }
 
-void transaction_stall_granted(struct transaction *t)
+void transaction_stall_on_grant(struct transaction *t)
 {
-    if (t->stall.holds_since) return;
-    t->stall.holds_since = t->node->now;
-    if (t->machine.open > 1) transaction_look_at(t, part_due(t, &t->part[slowest_part(t)]));
+    if (t->stall.locked_since) return;
+    t->stall.locked_since = t->node->now;
+    if (t->machine.outstanding > 1) transaction_tick_at(t, part_due(t, &t->part[slowest_part(t)]));
 }
 
 /* ---- releasing the locks ---- */
@@ -67,19 +67,19 @@ static void release_and_retry(struct transaction *t, uint32_t part)
     struct txn_stall *s = &t->stall;
     t->node->stats.txn_stalled++;
     s->count += s->count < STALLS_MAX;
-    s->found = true;
+    s->stalled = true;
     s->group = t->part[part].group;
     buf_clear(&s->items);
     buf_append_bytes(&s->items, buf_bytes(&t->part[part].items));
-    t->retries = true;
+    t->retryable = true;
     transaction_event(t, TXN_EV_GIVE_UP, 0);
 }
 
-static void probe_answered(void *ctx, struct outcome got)
+static void on_probe_reply(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
     t->stall.probes--;
-    if (got.status != OUTCOME_DONE && may_stall(t)) {
+    if (result.status != REPLY_STATUS_OK && may_stall(t)) {
         t->node->stats.txn_stalled++;
         buf_clear(&t->error);
         buf_printf(&t->error,
@@ -89,8 +89,8 @@ static void probe_answered(void *ctx, struct outcome got)
                    t->start);
         transaction_event(t, TXN_EV_GIVE_UP, 0);
     }
-    t->open--;
-    transaction_end_if_over(t);
+    t->in_flight--;
+    transaction_free_if_over(t);
 }
 
 /* STATE waits for no lock, so only a group that cannot serve leaves it unanswered. */
@@ -102,30 +102,30 @@ static void probe(struct transaction *t)
     txn_put_id(&id, t->id);
     struct bytes arg = buf_bytes(&id);
     for (uint32_t i = 0; i < t->parts && may_stall(t); i++) {
-        if (!t->state[i].open) continue;
-        t->open++, t->stall.probes++;
-        call_group(
+        if (!t->state[i].outstanding) continue;
+        t->in_flight++, t->stall.probes++;
+        router_send(
             t->node, t->part[i].group,
-            &(struct call){"synod|state", &arg, 1, probe_answered, t, .within = PROBE_TIMEOUT});
+            &(struct router_command){"synod|state", &arg, 1, on_probe_reply, t, .timeout_ns = PROBE_TIMEOUT});
     }
     buf_deinit(&id);
 }
 
-void transaction_stall_look(struct transaction *t)
+void transaction_stall_tick(struct transaction *t)
 {
     if (!may_stall(t)) return;
     uint32_t part = slowest_part(t);
     if (t->node->now >= part_due(t, &t->part[part]))
         t->view ? probe(t) : release_and_retry(t, part);
-    if (may_stall(t)) transaction_look_at(t, part_due(t, &t->part[part]));
+    if (may_stall(t)) transaction_tick_at(t, part_due(t, &t->part[part]));
 }
 
 /* ---- the next attempt ---- */
 
-void transaction_stall_pass_on(struct transaction *t, struct transaction *next)
+void transaction_stall_carry_over(struct transaction *t, struct transaction *next)
 {
     next->stall.count = t->stall.count;
-    if (!t->stall.found) return;
+    if (!t->stall.stalled) return;
     next->stall.locks_first = true;
     next->stall.group = t->stall.group;
     buf_move(&next->stall.items, &t->stall.items);
@@ -136,7 +136,7 @@ static void plan_stalled_key(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct transaction *t = ctx;
     if (mode > LOCK_EXCLUSIVE) return;
-    const struct item *item = transaction_item_of(t, key);
+    const struct txn_lock_item *item = transaction_item_of(t, key);
     if (!item || item->mode < mode) transaction_plan_key(t, key, mode);
 }
 
@@ -145,8 +145,8 @@ static void find_unreachable(struct transaction *t)
 {
     struct node *n = t->node;
     for (uint32_t i = 0; i < t->parts && t->parts > 1 && !t->stall.locks_first; i++) {
-        const struct group *g = group_named(n, t->part[i].group);
-        if (!g || ring_node_heard(n, group_leader_node(g)) || MUTANT(MUTANT_LOCK_HOSTAGE)) continue;
+        const struct group *g = group_find(n, t->part[i].group);
+        if (!g || node_is_reachable(n, group_leader_node(g)) || MUTANT(MUTANT_LOCK_STALLED_KEEPS_LOCKS)) continue;
         t->stall.locks_first = true;
         t->stall.group = g->id;
     }
@@ -157,10 +157,10 @@ bool transaction_lock_stalled_first(struct transaction *t)
     struct txn_stall *s = &t->stall;
     find_unreachable(t);
     if (!s->locks_first) return false;
-    txn_init_open(&t->machine);
+    txn_init_interactive(&t->machine);
     txn_grow(&t->machine, t->state, t->parts);
     locks_items(buf_bytes(&s->items), plan_stalled_key, t);
-    transaction_event(t, TXN_EV_MORE, transaction_plan_group(t, s->group));
+    transaction_event(t, TXN_EV_LOCK_MORE, transaction_plan_group(t, s->group));
     return true;
 }
 
@@ -169,6 +169,6 @@ bool transaction_lock_others(struct transaction *t)
     if (!t->stall.locks_first) return false;
     t->stall.locks_first = false;
     for (uint32_t i = 0; i < t->parts && t->machine.phase <= TXN_EVALUATING; i++)
-        if (t->part[i].group != t->stall.group) transaction_event(t, TXN_EV_MORE, i);
+        if (t->part[i].group != t->stall.group) transaction_event(t, TXN_EV_LOCK_MORE, i);
     return t->parts > 1;
 }

@@ -6,43 +6,43 @@
 
 #include <stdio.h>
 
-#define ASK_TIME (2000 * MS)
+#define QUERY_TIMEOUT (2000 * MS)
 
-struct found {
+struct group_state {
     uint32_t group;
     uint8_t state; /* enum lock_state; SILENT */
 };
-#define SILENT 0xff
+#define STATE_NO_REPLY 0xff
 
-struct inquiry {
+struct status_query {
     struct node *node;
     struct request *r;
     struct txn_id id;
-    uint32_t open;
+    uint32_t in_flight;
     uint64_t start;      /* 0: not known */
     struct buf groups;   /* that take part, by the record of one of them: u32 each */
-    struct found *found; /* those that have it, and those that are silent */
+    struct group_state *found; /* those that have it, and those that are silent */
     uint32_t count;
-    uint32_t states[LOCK_DECIDED + 1], silent;
-    uint32_t anchor;
+    uint32_t states[LOCK_DECIDED + 1], no_reply;
+    uint32_t primary;
     bool recorded; /* groups and anchor are known */
 };
 
-struct asked {
-    struct inquiry *q;
+struct group_query {
+    struct status_query *q;
     uint32_t group;
 };
 
-static void take_state(struct inquiry *q, uint32_t group, struct bytes state)
+static void record_state(struct status_query *q, uint32_t group, struct bytes state)
 {
     struct txn_state s;
     if (!txn_state_get(state, &s)) return;
-    q->found[q->count++] = (struct found){group, s.state};
+    q->found[q->count++] = (struct group_state){group, s.state};
     q->states[s.state]++;
     q->start = s.start;
     if (q->recorded || s.state == LOCK_OPEN) return;
     q->recorded = true;
-    q->anchor = s.anchor;
+    q->primary = s.primary;
     buf_append_bytes(&q->groups, s.groups);
 }
 
@@ -57,33 +57,33 @@ static const struct transaction *coordinated(const struct node *n, struct txn_id
     return NULL;
 }
 
-static const char *state_of(const struct inquiry *q, const struct transaction *t)
+static const char *state_of(const struct status_query *q, const struct transaction *t)
 {
     if (q->states[LOCK_DECIDED]) return "committed";
     if (q->states[LOCK_PREPARED]) return "prepared";
     return q->states[LOCK_OPEN] || t ? "open" : "not known";
 }
 
-static const char *note_of(const struct inquiry *q, const struct transaction *t)
+static const char *note_of(const struct status_query *q, const struct transaction *t)
 {
-    bool gone = txn_coordinator_gone(q->node, q->id);
+    bool lost = txn_coordinator_is_lost(q->node, q->id);
     if (q->states[LOCK_DECIDED])
-        return gone ? "it is decided; its coordinator is gone, and the anchor tells the others"
+        return lost ? "it is decided; its coordinator is gone, and the anchor tells the others"
                     : "it is decided, and those that are prepared are being told";
     if (q->states[LOCK_PREPARED])
-        return gone ? "in doubt: its coordinator is gone, and those that are prepared ask each "
+        return lost ? "in doubt: its coordinator is gone, and those that are prepared ask each "
                       "other"
                     : "what it writes is in the logs of those that are prepared; it is committed "
                       "once all are";
     if (q->states[LOCK_OPEN] || t)
-        return gone ? "its coordinator is gone: the locks are let go of"
+        return lost ? "its coordinator is gone: the locks are let go of"
                     : "it has keys locked, or waits for them; nothing is decided";
-    return q->silent ? "no group that answers knows of it; those that are silent may"
+    return q->no_reply ? "no group that answers knows of it; those that are silent may"
                      : "finished everywhere, committed or not, or there never was one; one that "
                        "still waits for its first lock is known to its coordinator alone";
 }
 
-static void put_groups(const struct inquiry *q, struct reply *out)
+static void put_groups(const struct status_query *q, struct reply *out)
 {
     static const char *const states[] = {
         [LOCK_OPEN] = "open", [LOCK_PREPARED] = "prepared", [LOCK_DECIDED] = "decided"};
@@ -91,7 +91,7 @@ static void put_groups(const struct inquiry *q, struct reply *out)
     uint32_t finished = 0;
     struct buf rest = {0};
     struct reply more = {&rest, out->version};
-    while (reader_left(&r) >= 4) {
+    while (reader_remaining(&r) >= 4) {
         uint32_t group = reader_u32(&r), i = 0;
         while (i < q->count && q->found[i].group != group) i++;
         if (i < q->count) continue;
@@ -102,13 +102,13 @@ static void put_groups(const struct inquiry *q, struct reply *out)
     for (uint32_t i = 0; i < q->count; i++) {
         uint8_t state = q->found[i].state;
         reply_array(out, 2), reply_i64(out, q->found[i].group);
-        reply_bulk_str(out, state == SILENT ? "silent" : states[state]);
+        reply_bulk_str(out, state == STATE_NO_REPLY ? "silent" : states[state]);
     }
     buf_append_bytes(out->out, buf_bytes(&rest));
     buf_deinit(&rest);
 }
 
-static void put_answer(const struct inquiry *q, struct reply *out)
+static void put_status(const struct status_query *q, struct reply *out)
 {
     const struct transaction *t = coordinated(q->node, q->id);
     uint64_t start = t ? t->start : q->start;
@@ -125,18 +125,18 @@ static void put_answer(const struct inquiry *q, struct reply *out)
     else
         reply_nil(out);
     reply_bulk_str(out, "age-ms"), reply_i64(out, start ? txn_age_ms(q->node, start) : -1);
-    reply_bulk_str(out, "anchor"), reply_i64(out, q->recorded ? (int64_t)q->anchor : -1);
+    reply_bulk_str(out, "anchor"), reply_i64(out, q->recorded ? (int64_t)q->primary : -1);
     reply_bulk_str(out, "groups"), put_groups(q, out);
     buf_deinit(&name);
 }
 
 /* ---- asking ---- */
 
-static void one_less(struct inquiry *q)
+static void query_release(struct status_query *q)
 {
-    if (--q->open) return;
+    if (--q->in_flight) return;
     if (!q->node->dead) {
-        put_answer(q, &(struct reply){&q->r->reply, q->r->version});
+        put_status(q, &(struct reply){&q->r->reply, q->r->version});
         q->r->children = 0;
         request_done(q->r);
     }
@@ -145,34 +145,34 @@ static void one_less(struct inquiry *q)
     mem_free(q);
 }
 
-static void answered(void *ctx, struct outcome got)
+static void on_reply(void *ctx, struct parsed_reply result)
 {
-    struct asked *a = ctx;
-    struct inquiry *q = a->q;
-    if (got.type == OUTCOME_STRING) {
-        take_state(q, a->group, got.bytes);
-    } else if (got.status != OUTCOME_DONE) {
-        q->found[q->count++] = (struct found){a->group, SILENT};
-        q->silent++;
+    struct group_query *a = ctx;
+    struct status_query *q = a->q;
+    if (result.type == REPLY_TYPE_STRING) {
+        record_state(q, a->group, result.bytes);
+    } else if (result.status != REPLY_STATUS_OK) {
+        q->found[q->count++] = (struct group_state){a->group, STATE_NO_REPLY};
+        q->no_reply++;
     }
     mem_free(a);
-    one_less(q);
+    query_release(q);
 }
 
-static void ask(struct inquiry *q, uint32_t group)
+static void query_group(struct status_query *q, uint32_t group)
 {
-    struct asked *a = mem_zalloc(sizeof *a);
+    struct group_query *a = mem_zalloc(sizeof *a);
     struct buf id = {0};
-    *a = (struct asked){q, group};
-    q->open++;
+    *a = (struct group_query){q, group};
+    q->in_flight++;
     txn_put_id(&id, q->id);
-    call_group(q->node, group,
-               &(struct call){.name = "synod|state",
+    router_send(q->node, group,
+               &(struct router_command){.name = "synod|state",
                               .arg = &(struct bytes){id.data, id.size},
                               .count = 1,
-                              .done = answered,
+                              .done = on_reply,
                               .ctx = a,
-                              .within = ASK_TIME});
+                              .timeout_ns = QUERY_TIMEOUT});
     buf_deinit(&id);
 }
 
@@ -185,11 +185,11 @@ void txn_status(struct client *c, const struct command *cmd, const struct cmd_ar
         reply_error(out, "ERR an id is as TXN LIST and TRACE show it: node.life.number");
         return;
     }
-    struct inquiry *q = mem_zalloc(sizeof *q);
-    *q = (struct inquiry){.node = n, .id = id, .open = 1, .r = request_parent(c, cmd, a)};
+    struct status_query *q = mem_zalloc(sizeof *q);
+    *q = (struct status_query){.node = n, .id = id, .in_flight = 1, .r = request_new_parent(c, cmd, a)};
     q->r->children = 1; /* it has its own end */
     q->found = mem_zalloc(n->group_count * sizeof *q->found);
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (spread_counts(n->group[i])) ask(q, i);
-    one_less(q);
+        if (fanout_includes(n->group[i])) query_group(q, i);
+    query_release(q);
 }

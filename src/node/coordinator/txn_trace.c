@@ -20,25 +20,25 @@
 
 #define STEPS_MAX  256
 #define TRACE_WAIT (2000 * MS)
-#define OUTCOME    88  /* bytes */
-#define REPORT     256 /* bytes */
+#define OUTCOME_BYTES    88  /* bytes */
+#define REPORT_BYTES     256 /* bytes */
 
 struct step {
     char phase[12];
-    bool here; /* at the coordinator: no group's */
+    bool local; /* at the coordinator: no group's */
     uint32_t group;
     uint16_t node;
-    uint64_t asked, answered; /* 0: not (yet) */
-    char outcome[OUTCOME], report[REPORT];
+    uint64_t sent_at, replied_at; /* 0: not (yet) */
+    char outcome[OUTCOME_BYTES], report[REPORT_BYTES];
 };
 
 struct txn_trace {
     struct node *node;
     struct request *r; /* answered but for this; NULL: not yet, or not any more */
-    uint64_t began, answered, until;
-    uint32_t holders, tries, open; /* holders: tries; open: steps without an answer */
+    uint64_t began, replied_at, until;
+    uint32_t refs, tries, in_flight; /* holders: tries; open: steps without an answer */
     struct step *step;
-    uint32_t steps, more; /* more: that found no room */
+    uint32_t steps, steps_dropped; /* more: that found no room */
 };
 
 static uint64_t now(const struct txn_trace *trace)
@@ -57,36 +57,36 @@ static void put_text(char *out, size_t size, struct bytes text)
 static struct step *step_new(struct txn_trace *trace, const char *phase)
 {
     if (trace->steps == STEPS_MAX) {
-        trace->more++;
+        trace->steps_dropped++;
         return NULL;
     }
     if ((trace->steps & (trace->steps - 1)) == 0) /* 1, 2, 4, ... */
         trace->step =
             mem_realloc(trace->step, (trace->steps ? 2 * trace->steps : 1) * sizeof *trace->step);
     struct step *s = &trace->step[trace->steps++];
-    *s = (struct step){.asked = now(trace)};
+    *s = (struct step){.sent_at = now(trace)};
     snprintf(s->phase, sizeof s->phase, "%s", phase);
     return s;
 }
 
-static void step_here(struct txn_trace *trace, const char *phase, const char *outcome)
+static void add_local_step(struct txn_trace *trace, const char *phase, const char *outcome)
 {
     struct step *s = step_new(trace, phase);
     if (!s) return;
-    s->here = true;
+    s->local = true;
     snprintf(s->outcome, sizeof s->outcome, "%s", outcome);
 }
 
 /* ---- its life ---- */
 
-static void note_try(struct transaction *t)
+static void add_attempt_step(struct transaction *t)
 {
     struct buf id = {0};
-    char text[OUTCOME];
+    char text[OUTCOME_BYTES];
     txn_put_name(&id, t->id);
     snprintf(text, sizeof text, "%u, as transaction %.*s", ++t->trace->tries, (int)id.size,
              (const char *)id.data);
-    step_here(t->trace, "TRY", text);
+    add_local_step(t->trace, "TRY", text);
     buf_deinit(&id);
 }
 
@@ -95,21 +95,21 @@ void txn_trace_begin(struct transaction *t)
     t->trace = mem_zalloc(sizeof *t->trace);
     t->trace->node = t->node;
     t->trace->began = now(t->trace);
-    t->trace->holders = 1;
-    note_try(t);
+    t->trace->refs = 1;
+    add_attempt_step(t);
 }
 
-void txn_trace_again(const struct transaction *t, struct transaction *next)
+void txn_trace_retry(const struct transaction *t, struct transaction *next)
 {
     next->trace = t->trace;
-    t->trace->holders++;
-    note_try(next);
+    t->trace->refs++;
+    add_attempt_step(next);
 }
 
 static void put_reply(struct txn_trace *trace);
 
 /* The client gets what there is. */
-static void leave(struct txn_trace *trace)
+static void send_reply(struct txn_trace *trace)
 {
     struct request *r = trace->r;
     put_reply(trace);
@@ -122,20 +122,20 @@ void txn_trace_end(struct transaction *t)
 {
     struct txn_trace *trace = t->trace;
     t->trace = NULL;
-    if (--trace->holders) return;
-    if (trace->r && !trace->node->dead) leave(trace);
+    if (--trace->refs) return;
+    if (trace->r && !trace->node->dead) send_reply(trace);
     mem_free(trace->step);
     mem_free(trace);
 }
 
-void txn_trace_look(struct transaction *t)
+void txn_trace_tick(struct transaction *t)
 {
     struct txn_trace *trace = t->trace;
     if (!trace->r) return;
     if (trace->node->now >= trace->until)
-        leave(trace);
+        send_reply(trace);
     else
-        transaction_look_at(t, trace->until);
+        transaction_tick_at(t, trace->until);
 }
 
 void txn_trace_drop(struct transaction *t)
@@ -145,7 +145,7 @@ void txn_trace_drop(struct transaction *t)
 
 /* ---- what is noted ---- */
 
-uint32_t txn_trace_asked(struct transaction *t, uint32_t part, const char *name)
+uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *name)
 {
     struct node *n = t->node;
     char phase[12] = {0};
@@ -154,70 +154,70 @@ uint32_t txn_trace_asked(struct transaction *t, uint32_t part, const char *name)
         phase[i] = (char)toupper((unsigned char)at[i]);
     struct step *s = step_new(t->trace, phase);
     if (!s) return 0;
-    const struct group *g = group_named(n, t->part[part].group);
+    const struct group *g = group_find(n, t->part[part].group);
     s->group = t->part[part].group;
     s->node = g ? group_leader_node(g) : 0;
-    t->trace->open++;
+    t->trace->in_flight++;
     return t->trace->steps;
 }
 
-static const char *yes(const struct transaction *t, uint32_t part, const char *phase,
-                       struct outcome got)
+static const char *describe_result(const struct transaction *t, uint32_t part, const char *phase,
+                       struct parsed_reply result)
 {
-    bool nil = got.type == OUTCOME_NIL;
+    bool nil = result.type == REPLY_TYPE_NIL;
     bool wrote = t->machine.commits && t->state[part].writes;
     switch (phase[0]) {
     case 'L': return nil ? "refused: a watched key was written to" : "locked";
     case 'H': return "all is still locked";
-    case 'P': return outcome_is(got, 0) ? "it is not, nor will it be" : "prepared";
-    case 'R': return outcome_is(got, 1) ? "committed" : "ended";
+    case 'P': return reply_is_integer(result, 0) ? "it is not, nor will it be" : "prepared";
+    case 'R': return reply_is_integer(result, 1) ? "committed" : "ended";
     case 'A': return "committed and applied";
     case 'D':
-        return outcome_is(got, 1) ? "committed: this group is the anchor"
+        return reply_is_integer(result, 1) ? "committed: this group is the anchor"
                                   : "there is no such transaction (any more)";
     default: return wrote ? "applied" : "let go";
     }
 }
 
-void txn_trace_answered(struct transaction *t, uint32_t step, uint32_t part, struct outcome got,
+void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part, struct parsed_reply result,
                         struct bytes report)
 {
     struct step *s = &t->trace->step[step - 1];
-    const struct group *g = group_named(t->node, s->group);
-    t->trace->open--;
-    s->answered = now(t->trace);
+    const struct group *g = group_find(t->node, s->group);
+    t->trace->in_flight--;
+    s->replied_at = now(t->trace);
     if (g && group_leader_node(g)) s->node = group_leader_node(g);
-    if (got.status != OUTCOME_DONE)
-        put_text(s->outcome, sizeof s->outcome, got.bytes);
+    if (result.status != REPLY_STATUS_OK)
+        put_text(s->outcome, sizeof s->outcome, result.bytes);
     else
-        snprintf(s->outcome, sizeof s->outcome, "%s", yes(t, part, s->phase, got));
+        snprintf(s->outcome, sizeof s->outcome, "%s", describe_result(t, part, s->phase, result));
     put_text(s->report, sizeof s->report, report);
 }
 
-void txn_trace_evaluates(struct transaction *t)
+void txn_trace_eval_begin(struct transaction *t)
 {
-    step_here(t->trace, "EVALUATE", "");
+    add_local_step(t->trace, "EVALUATE", "");
 }
 
-void txn_trace_evaluated(struct transaction *t, const char *outcome)
+void txn_trace_eval_end(struct transaction *t, const char *outcome)
 {
     struct step *s = t->trace->steps ? &t->trace->step[t->trace->steps - 1] : NULL;
-    if (!s || strcmp(s->phase, "EVALUATE") != 0 || s->answered) return; /* there was no room */
-    s->answered = now(t->trace);
+    if (!s || strcmp(s->phase, "EVALUATE") != 0 || s->replied_at) return; /* there was no room */
+    s->replied_at = now(t->trace);
     snprintf(s->outcome, sizeof s->outcome, "%s", outcome);
 }
 
-void txn_trace_answer(struct transaction *t, struct request *r)
+void txn_trace_client_reply(struct transaction *t, struct request *r)
 {
     struct txn_trace *trace = t->trace;
-    struct outcome got = request_outcome(r);
-    char text[OUTCOME] = "the client's reply is known";
-    if (got.status != OUTCOME_DONE) put_text(text, sizeof text, got.bytes);
-    trace->answered = now(trace);
+    struct parsed_reply result = request_outcome(r);
+    char text[OUTCOME_BYTES] = "the client's reply is known";
+    if (result.status != REPLY_STATUS_OK) put_text(text, sizeof text, result.bytes);
+    trace->replied_at = now(trace);
     trace->until = trace->node->now + TRACE_WAIT;
     trace->r = r;
-    step_here(trace, "ANSWER", text);
-    transaction_look_at(t, trace->until);
+    add_local_step(trace, "ANSWER", text);
+    transaction_tick_at(t, trace->until);
 }
 
 /* ---- as text ---- */
@@ -234,10 +234,10 @@ static uint32_t put_groups(const struct txn_trace *trace, struct buf *out)
     uint32_t count = 0;
     for (uint32_t i = 0; i < trace->steps; i++) {
         const struct step *s = &trace->step[i];
-        const struct group *g = s->here ? NULL : group_named(n, s->group);
+        const struct group *g = s->local ? NULL : group_find(n, s->group);
         bool known = !g;
         for (uint32_t k = 0; k < i && !known; k++)
-            known = !trace->step[k].here && trace->step[k].group == s->group;
+            known = !trace->step[k].local && trace->step[k].group == s->group;
         if (known) continue;
         count++;
         buf_printf(out, "group %u: slots %u-%u, leader node %u\n", s->group, g->slot_lo,
@@ -248,15 +248,15 @@ static uint32_t put_groups(const struct txn_trace *trace, struct buf *out)
 
 static void put_step(const struct txn_trace *trace, const struct step *s, struct buf *out)
 {
-    buf_printf(out, "%10.1f  ", us(trace, s->asked));
-    if (s->answered)
-        buf_printf(out, "%11.1f  ", us(trace, s->answered));
+    buf_printf(out, "%10.1f  ", us(trace, s->sent_at));
+    if (s->replied_at)
+        buf_printf(out, "%11.1f  ", us(trace, s->replied_at));
     else
         buf_printf(out, "%11s  ", "-");
     buf_printf(out, "%-8s  ", s->phase);
-    if (!s->here) buf_printf(out, "group %u at ", s->group);
-    buf_printf(out, "node %u", s->here ? trace->node->identity.node : s->node);
-    if (s->here || s->answered)
+    if (!s->local) buf_printf(out, "group %u at ", s->group);
+    buf_printf(out, "node %u", s->local ? trace->node->identity.node : s->node);
+    if (s->local || s->replied_at)
         buf_printf(out, ": %s\n", s->outcome);
     else
         buf_printf(out, ": not answered yet\n");
@@ -272,11 +272,11 @@ static void put_text_of(const struct txn_trace *trace, struct buf *out)
     buf_append_bytes(out, buf_bytes(&groups));
     buf_printf(out, "  asked us  answered us  phase     where: what came of it\n");
     for (uint32_t i = 0; i < trace->steps; i++) put_step(trace, &trace->step[i], out);
-    if (trace->more) buf_printf(out, "... and %u more steps\n", trace->more);
-    if (trace->open) buf_printf(out, "... %u steps are not answered yet\n", trace->open);
+    if (trace->steps_dropped) buf_printf(out, "... and %u more steps\n", trace->steps_dropped);
+    if (trace->in_flight) buf_printf(out, "... %u steps are not answered yet\n", trace->in_flight);
     buf_printf(out, "total at node %u: %.1f us to the answer, %.1f us until %s\n",
-               trace->node->identity.node, us(trace, trace->answered), us(trace, now(trace)),
-               trace->open ? "the rest was not waited for any longer" : "all was over");
+               trace->node->identity.node, us(trace, trace->replied_at), us(trace, now(trace)),
+               trace->in_flight ? "the rest was not waited for any longer" : "all was over");
     buf_deinit(&groups);
 }
 

@@ -11,40 +11,40 @@ static bool near(int64_t a, int64_t b)
     return a - b <= CLOCK_STEP_MS && b - a <= CLOCK_STEP_MS;
 }
 
-static void believe(struct clock *c, int64_t boot_ms, int64_t offset_ms)
+static void update_offset(struct clock *c, int64_t boot_ms, int64_t offset_ms)
 {
     if (near(offset_ms, c->offset_ms) || MUTANT(MUTANT_WALL_CLOCK)) {
         c->offset_ms = offset_ms;
         c->jumped = false;
         return;
     }
-    if (!c->jumped || !near(offset_ms, c->other_ms)) {
+    if (!c->jumped || !near(offset_ms, c->jump_offset_ms)) {
         c->jumped = true;
-        c->since_ms = boot_ms;
+        c->jumped_at_ms = boot_ms;
     }
-    c->other_ms = offset_ms;
-    if (boot_ms - c->since_ms < CLOCK_LASTS_MS) return;
+    c->jump_offset_ms = offset_ms;
+    if (boot_ms - c->jumped_at_ms < CLOCK_JUMP_CONFIRM_MS) return;
     c->offset_ms = offset_ms;
     c->jumped = false;
 }
 
-int64_t clock_wrong_ms(const struct clock *c)
+int64_t clock_correction_ms(const struct clock *c)
 {
-    int64_t ahead_ms = c->offset_ms - c->between_ms;
-    if (!c->bounded || MUTANT(MUTANT_WALL_CLOCK)) return 0;
-    if (ahead_ms > CLOCK_APART_MS) return ahead_ms - CLOCK_APART_MS;
-    return ahead_ms < -CLOCK_APART_MS ? ahead_ms + CLOCK_APART_MS : 0;
+    int64_t ahead_ms = c->offset_ms - c->median_offset_ms;
+    if (!c->has_median || MUTANT(MUTANT_WALL_CLOCK)) return 0;
+    if (ahead_ms > CLOCK_SKEW_MAX_MS) return ahead_ms - CLOCK_SKEW_MAX_MS;
+    return ahead_ms < -CLOCK_SKEW_MAX_MS ? ahead_ms + CLOCK_SKEW_MAX_MS : 0;
 }
 
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms)
 {
-    believe(c, boot_ms, wall_ms - boot_ms);
-    return boot_ms + c->offset_ms - clock_wrong_ms(c);
+    update_offset(c, boot_ms, wall_ms - boot_ms);
+    return boot_ms + c->offset_ms - clock_correction_ms(c);
 }
 
-void clock_compare(struct clock *c, int64_t *offset_ms, uint32_t count)
+void clock_update_median(struct clock *c, int64_t *offset_ms, uint32_t count)
 {
-    c->bounded = count > 0;
+    c->has_median = count > 0;
     if (!count) return;
     offset_ms[count++] = c->offset_ms;
     for (uint32_t i = 1; i < count; i++) { /* some dozens at most */
@@ -53,5 +53,5 @@ void clock_compare(struct clock *c, int64_t *offset_ms, uint32_t count)
         for (; at && offset_ms[at - 1] > v; at--) offset_ms[at] = offset_ms[at - 1];
         offset_ms[at] = v;
     }
-    c->between_ms = offset_ms[(count - 1) / 2];
+    c->median_offset_ms = offset_ms[(count - 1) / 2];
 }

@@ -17,16 +17,16 @@
 #include <stdint.h>
 
 #define CLOCK_STEP_MS  1000  /* less is no jump: the clock is being set right, or drifts */
-#define CLOCK_LASTS_MS 60000 /* a jump that lasts so long is believed */
-#define CLOCK_APART_MS 3000
+#define CLOCK_JUMP_CONFIRM_MS 60000 /* a jump that lasts so long is believed */
+#define CLOCK_SKEW_MAX_MS 3000
 
 struct clock {
     int64_t offset_ms; /* believed */
-    int64_t other_ms;  /* as the wall clock has it since it jumped, */
-    int64_t since_ms;  /* ... at this time since boot */
+    int64_t jump_offset_ms;  /* as the wall clock has it since it jumped, */
+    int64_t jumped_at_ms;  /* ... at this time since boot */
     bool jumped;
-    bool bounded;       /* others were heard: */
-    int64_t between_ms; /* the majority's offset */
+    bool has_median;       /* others were heard: */
+    int64_t median_offset_ms; /* the majority's offset */
 };
 
 void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms);
@@ -34,14 +34,14 @@ void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms);
  * clock says. */
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
 /* What others are told: the time of day as this node believes it by itself. */
-static inline int64_t clock_own(const struct clock *c, int64_t boot_ms)
+static inline int64_t clock_local(const struct clock *c, int64_t boot_ms)
 {
     return boot_ms + c->offset_ms;
 }
 /* How far what it believes by itself is ahead of what it may go by; 0: not at all. */
-int64_t clock_wrong_ms(const struct clock *c);
+int64_t clock_correction_ms(const struct clock *c);
 /* Offsets of the other nodes' clocks, in any order, as they believe them themselves. Sorts them;
  * there is room for one more. */
-void clock_compare(struct clock *c, int64_t *offset_ms, uint32_t count);
+void clock_update_median(struct clock *c, int64_t *offset_ms, uint32_t count);
 
 #endif

@@ -27,7 +27,7 @@ void node_fatal(struct node *n, const char *format, ...)
     n->config.fatal(n->config.ctx, line);
 }
 
-void node_again(struct node *n, const char *format, ...)
+void node_restart(struct node *n, const char *format, ...)
 {
     char line[512];
     va_list args;
@@ -36,19 +36,19 @@ void node_again(struct node *n, const char *format, ...)
     va_end(args);
     if (n->dead) return;
     n->dead = true;
-    (n->config.again ? n->config.again : n->config.fatal)(n->config.ctx, line);
+    (n->config.restart ? n->config.restart : n->config.fatal)(n->config.ctx, line);
 }
 
-void node_begin(struct node *n)
+void node_begin_event(struct node *n)
 {
     n->now = io_now(n->io);
     n->wall_ms = clock_read(&n->clock, (int64_t)(n->now / MS), io_wall_ms(n->io));
-    n->stirred = true;
-    io_doing(n->io, "an event", UINT32_MAX);
+    n->had_event = true;
+    io_set_activity(n->io, "an event", UINT32_MAX);
     trace_use(n->config.trace ? n->config.trace : &n->trace);
 }
 
-bool ring_node_heard(struct node *n, uint16_t id)
+bool node_is_reachable(struct node *n, uint16_t id)
 {
     if (id == n->identity.node) return true;
     const struct peer *p = id <= NODE_NODES_MAX ? n->peers[id] : NULL;
@@ -58,29 +58,29 @@ bool ring_node_heard(struct node *n, uint16_t id)
 
 /* A disk that joins at the address of a node that is gone takes its place: there is one node at an
  * address, so the old one, should its disk turn up again, is refused, and not dialled. */
-uint16_t ring_heir(const struct node *n, uint16_t id)
+uint16_t node_replacement(const struct node *n, uint16_t id)
 {
     const struct ring_node *old = &n->ring_node[id];
-    bool gone = old->state == RING_NODE_GONE && old->peer[0];
-    for (uint16_t i = 1; gone && i <= RING_NODES_MAX; i++) {
+    bool dead = old->state == RING_NODE_DEAD && old->peer[0];
+    for (uint16_t i = 1; dead && i <= RING_NODES_MAX; i++) {
         const struct ring_node *r = &n->ring_node[i];
-        bool later = r->state != RING_NODE_GONE || r->epoch > old->epoch;
-        if (i != id && ring_shows(n, i) && later && strcmp(r->peer, old->peer) == 0) return i;
+        bool later = r->state != RING_NODE_DEAD || r->epoch > old->epoch;
+        if (i != id && node_is_member(n, i) && later && strcmp(r->peer, old->peer) == 0) return i;
     }
     return 0;
 }
 
-bool ring_is_cluster(const struct node *n)
+bool node_has_peers(const struct node *n)
 {
     uint32_t nodes = 0;
-    for (uint16_t i = 1; i <= n->node_max; i++) nodes += ring_shows(n, i);
+    for (uint16_t i = 1; i <= n->node_id_max; i++) nodes += node_is_member(n, i);
     return nodes > 1;
 }
 
-bool peer_takes_leaders(const struct node *n, uint16_t other)
+bool peer_accepts_leadership(const struct node *n, uint16_t other)
 {
     const struct peer *p = n->peers[other];
-    return p && !p->report.slow && !p->report.cut && !p->report.crowded && !p->report.stops;
+    return p && !p->report.slow_wal && !p->report.partitioned && !p->report.disk_full && !p->report.stopping;
 }
 
 int64_t txn_age_ms(const struct node *n, uint64_t start)
@@ -95,14 +95,14 @@ const char *node_client_address(const struct node *n, uint16_t id)
     return p && p->client[0] ? p->client : p ? n->ring_node[id].client : n->listen;
 }
 
-uint8_t node_level_common(const struct node *n, bool surely)
+uint8_t node_cluster_version_common(const struct node *n, bool strict)
 {
-    uint8_t level = node_level_max(n);
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+    uint8_t version = node_cluster_version_max(n);
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         const struct peer *p = n->peers[i];
-        if (!p || p->removed || ring_heir(n, i)) continue;
-        if (surely && !p->out_ready) return 0;
-        if (p->incarnation && p->level < level) level = p->level;
+        if (!p || p->removed || node_replacement(n, i)) continue;
+        if (strict && !p->out_ready) return 0;
+        if (p->incarnation && p->cluster_version < version) version = p->cluster_version;
     }
-    return level;
+    return version;
 }

@@ -31,7 +31,7 @@ bool group_log(struct node *n, uint32_t group, enum group_event event, const cha
     va_end(args);
     if (!log->window_end) {
         log->window_end = n->now + WINDOW;
-        node_look_at(n, log->window_end);
+        node_schedule_tick(n, log->window_end);
     }
     bool listed = ++log->events[event] <= GROUP_LOG_LINES_MAX;
     node_log(n, listed ? kinds[event].level : LOG_LEVEL_DEBUG, "group %u: %s", group, text);

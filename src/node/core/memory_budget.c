@@ -1,67 +1,67 @@
 #include "node/core/memory_budget.h"
 #include "base/mem.h"
 
-#define LOOK_EVERY (10 * MS)
-#define LOOK_PART  64 /* of the budget, taken since the last look */
-#define KEPT_PART  8  /* of the budget, for requests behind replies that nobody reads */
-#define SPARE_PART 4  /* of the budget, for what has begun when clients are refused */
-#define AT_ONCE    2  /* of budget_work, on each kind of threads */
+#define CHECK_INTERVAL (10 * MS)
+#define REFRESH_DIVISOR  64 /* of the budget, taken since the last look */
+#define INPUT_BACKLOG_DIVISOR  8  /* of the budget, for requests behind replies that nobody reads */
+#define RESERVE_DIVISOR 4  /* of the budget, for what has begun when clients are refused */
+#define RUNNING_MAX    2  /* of budget_work, on each kind of threads */
 
 void budget_set(struct node *n, uint64_t bytes)
 {
     n->config.budget_bytes = bytes;
-    n->io->kept_max = (size_t)(bytes / KEPT_PART);
+    n->io->input_memory_max = (size_t)(bytes / INPUT_BACKLOG_DIVISOR);
     n->memory.at = 0;
 }
 
-void budget_take(struct node *n, size_t bytes)
+void budget_charge(struct node *n, size_t bytes)
 {
-    n->memory.taken -= bytes;
+    n->memory.allocated_bytes -= bytes;
 }
 
-static uint64_t enough(const struct node *n)
+static uint64_t admission_limit(const struct node *n)
 {
-    return n->config.budget_bytes - n->config.budget_bytes / SPARE_PART;
+    return n->config.budget_bytes - n->config.budget_bytes / RESERVE_DIVISOR;
 }
 
-static bool is_kept(const struct node *n)
+static bool is_enforced(const struct node *n)
 {
-    return n->config.budget_bytes && n->config.resident && !MUTANT(MUTANT_BUDGET_IGNORED);
+    return n->config.budget_bytes && n->config.resident_bytes && !MUTANT(MUTANT_BUDGET_IGNORED);
 }
 
-void budget_look(struct node *n)
+void budget_refresh(struct node *n)
 {
-    uint64_t taken = mem_taken();
+    uint64_t taken = mem_allocated_total();
     bool due =
-        n->now >= n->memory.at || taken - n->memory.taken > n->config.budget_bytes / LOOK_PART;
-    if (!due || !is_kept(n)) return;
-    n->memory.seen = n->config.resident(n->config.ctx, enough(n));
-    n->memory.taken = taken;
-    n->memory.at = n->now + LOOK_EVERY;
+        n->now >= n->memory.at || taken - n->memory.allocated_bytes > n->config.budget_bytes / REFRESH_DIVISOR;
+    if (!due || !is_enforced(n)) return;
+    n->memory.peer_liveness = n->config.resident_bytes(n->config.ctx, admission_limit(n));
+    n->memory.allocated_bytes = taken;
+    n->memory.at = n->now + CHECK_INTERVAL;
 }
 
 bool budget_has(struct node *n, uint64_t bytes)
 {
-    if (!is_kept(n)) return true;
-    budget_look(n);
-    return n->memory.seen + (mem_taken() - n->memory.taken) + bytes < enough(n);
+    if (!is_enforced(n)) return true;
+    budget_refresh(n);
+    return n->memory.peer_liveness + (mem_allocated_total() - n->memory.allocated_bytes) + bytes < admission_limit(n);
 }
 
-static struct list *next_waiting(struct node *n, bool asked)
+static struct list *next_waiting(struct node *n, bool for_client)
 {
-    struct list *others = &n->memory.waiting[asked];
-    if (!asked || list_empty(&n->memory.locking)) return list_pop(others);
-    n->memory.lockers_turn = !n->memory.lockers_turn || list_empty(others);
-    return list_pop(n->memory.lockers_turn ? &n->memory.locking : others);
+    struct list *others = &n->memory.clients_with_replies[for_client];
+    if (!for_client || list_empty(&n->memory.waiting_with_locks)) return list_pop(others);
+    n->memory.prefer_lock_holders = !n->memory.prefer_lock_holders || list_empty(others);
+    return list_pop(n->memory.prefer_lock_holders ? &n->memory.waiting_with_locks : others);
 }
 
-static void begin_some(struct node *n, bool asked)
+static void start_waiting(struct node *n, bool for_client)
 {
     struct list *l;
-    while (n->memory.running[asked] < AT_ONCE && (l = next_waiting(n, asked))) {
+    while (n->memory.running[for_client] < RUNNING_MAX && (l = next_waiting(n, for_client))) {
         struct budget_work *w = LIST_OF(l, struct budget_work, link);
-        w->starved = !budget_left(n);
-        n->memory.running[asked]++;
+        w->over_budget = !budget_available(n);
+        n->memory.running[for_client]++;
         io_work(n->io, &w->outer);
     }
 }
@@ -69,23 +69,23 @@ static void begin_some(struct node *n, bool asked)
 static void work_run(void *ctx)
 {
     struct budget_work *w = ctx;
-    if (!w->starved) w->work.run(w->work.ctx);
+    if (!w->over_budget) w->work.run(w->work.ctx);
 }
 
 static void work_done(void *ctx)
 {
     struct budget_work *w = ctx;
     struct node *n = w->node;
-    bool asked = w->work.asked;
+    bool for_client = w->work.client_waiting;
     w->work.done(w->work.ctx); /* w may be gone */
-    n->memory.running[asked]--;
-    begin_some(n, asked);
+    n->memory.running[for_client]--;
+    start_waiting(n, for_client);
 }
 
-void budget_work(struct node *n, struct budget_work *w)
+void budget_work_submit(struct node *n, struct budget_work *w)
 {
     w->node = n;
-    w->outer = (struct io_work){work_run, work_done, w, .asked = w->work.asked};
-    list_push(w->locks ? &n->memory.locking : &n->memory.waiting[w->work.asked], &w->link);
-    begin_some(n, w->work.asked);
+    w->outer = (struct io_work){work_run, work_done, w, .client_waiting = w->work.client_waiting};
+    list_push(w->holds_locks ? &n->memory.waiting_with_locks : &n->memory.clients_with_replies[w->work.client_waiting], &w->link);
+    start_waiting(n, w->work.client_waiting);
 }

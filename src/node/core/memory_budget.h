@@ -7,37 +7,37 @@
 #include "node/core/core.h"
 
 #define BUDGET_MIN (256ull << 20)
-#define TEXT_MEMORY                                                                                \
+#define ERR_MEMORY_BUDGET                                                                                \
     "OOM this node has used up its memory budget (node-memory), mostly for replies that clients "  \
     "do not read: nothing was done; send again later"
 void budget_set(struct node *n, uint64_t bytes);
 /* Allocations count by themselves; this is for what fills many buffers that have the room already.
  */
-void budget_take(struct node *n, size_t bytes);
+void budget_charge(struct node *n, size_t bytes);
 bool budget_has(struct node *n, uint64_t bytes); /* more than so many */
-static inline bool budget_left(struct node *n)
+static inline bool budget_available(struct node *n)
 {
     return budget_has(n, 0);
 }
 /* Of clients' commands. What an operator needs is served beyond it. */
-static inline bool budget_is_for(const struct command *cmd)
+static inline bool budget_applies_to(const struct command *cmd)
 {
-    return !(cmd->flags & (CMD_LOCAL | CMD_SYSTEM)) || cmd->flags & CMD_BULKY;
+    return !(cmd->flags & (CMD_LOCAL | CMD_SYSTEM)) || cmd->flags & CMD_LARGE_REPLY;
 }
 /* For who copies much, and cannot refuse: what was freed goes back to the kernel in time. */
-void budget_look(struct node *n);
+void budget_refresh(struct node *n);
 
 /* Work off the reactor that makes a reply of any size. Few run at once, and the budget is asked as
  * each begins: beyond it `run` is left out, and `done` finds `starved`. */
 struct budget_work {
     struct io_work work; /* the caller's to fill in */
-    bool locks; /* it is `asked`, and others wait for its keys: it takes turns with the first of
+    bool holds_locks; /* it is `asked`, and others wait for its keys: it takes turns with the first of
                    those without */
-    bool starved;
+    bool over_budget;
     struct node *node;
     struct list link;
     struct io_work outer;
 };
-void budget_work(struct node *n, struct budget_work *w);
+void budget_work_submit(struct node *n, struct budget_work *w);
 
 #endif

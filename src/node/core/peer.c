@@ -15,7 +15,7 @@ struct buf *peer_out(struct node *n, uint16_t to)
 struct buf *peer_out_large(struct node *n, uint16_t to)
 {
     struct buf *out = peer_out(n, to);
-    return out && n->peers[to]->out_bulk.waiting <= PEER_BACKLOG_MAX ? out : NULL;
+    return out && n->peers[to]->out_chunker.queued_bytes <= PEER_BACKLOG_MAX ? out : NULL;
 }
 
 void peer_send(struct node *n, uint16_t to, struct bytes frame)
@@ -24,7 +24,7 @@ void peer_send(struct node *n, uint16_t to, struct bytes frame)
     if (out) buf_append_bytes(out, frame);
 }
 
-static void frames_sort(struct io_conn *c, struct bulk *b, struct buf *frames)
+static void frames_dispatch(struct io_conn *c, struct chunker *b, struct buf *frames)
 {
     for (size_t at = 0, size; at < frames->size; at += size) {
         struct bytes frame = bytes_of(frames->data + at, frames->size - at);
@@ -32,48 +32,48 @@ static void frames_sort(struct io_conn *c, struct bulk *b, struct buf *frames)
         ASSERT(size && size != SIZE_MAX);
         frame.size = size;
         uint64_t order = wire_frame_order(frame);
-        if (size <= BULK_FROM && !bulk_has(b, order)) {
+        if (size <= WIRE_CHUNK_BYTES && !chunker_has_queued(b, order)) {
             buf_append_bytes(io_conn_out(c), frame);
         } else {
             struct buf own = size == frames->size ? *frames : buf_copy(frame);
             if (size == frames->size) *frames = (struct buf){0};
-            bulk_put(b, order, &own, NULL, 0);
+            chunker_send(b, order, &own, NULL, 0);
             if (!frames->size) return;
         }
     }
 }
 
 /* What was said so far leaves with this turn; what is large, bit by bit from now on. */
-static void frames_send(struct io_conn *c, struct bulk *b, struct buf *frames)
+static void frames_send(struct io_conn *c, struct chunker *b, struct buf *frames)
 {
-    if (frames->size > BULK_FROM || b->waiting)
-        frames_sort(c, b, frames);
+    if (frames->size > WIRE_CHUNK_BYTES || b->queued_bytes)
+        frames_dispatch(c, b, frames);
     else if (frames->size)
         buf_append_bytes(io_conn_out(c), buf_bytes(frames));
     buf_clear(frames);
-    if (frames->capacity > 2 * BULK_FROM) buf_deinit(frames);
+    if (frames->capacity > 2 * WIRE_CHUNK_BYTES) buf_deinit(frames);
 }
 
 static void out_send(struct peer *p)
 {
-    frames_send(p->out, &p->out_bulk, &p->out_frames);
-    p->unhurried = 0;
+    frames_send(p->out, &p->out_chunker, &p->out_frames);
+    p->lazy_bytes = 0;
 }
 
-void peer_put_unhurried(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
+void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
 {
     struct buf *out = peer_out(n, to);
     if (!out) return;
     struct peer *p = n->peers[to];
-    bool alone = p->unhurried == out->size;
-    if (!out->size) p->unhurried_at = node_tick(n, 0);
-    wire_put_paxos(out, group, m, value_bytes, true);
-    if (alone) p->unhurried = out->size;
+    bool alone = p->lazy_bytes == out->size;
+    if (!out->size) p->lazy_deadline = node_round_to_tick(n, 0);
+    wire_put_paxos(out, group, m, shared_buf_bytes, true);
+    if (alone) p->lazy_bytes = out->size;
 }
 
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
 {
-    struct value *values[PAXOS_ENTRIES_MAX];
+    struct shared_buf *values[PAXOS_ENTRIES_MAX];
     struct buf *out = peer_out(n, to), head = {0};
     uint64_t size = 0;
     ASSERT(m->entry_count <= PAXOS_ENTRIES_MAX);
@@ -81,20 +81,20 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
         values[i] = m->entries[i].value;
         size += m->entries[i].size;
     }
-    if (size <= BULK_FROM) {
-        if (out) wire_put_paxos(out, group, m, value_bytes, true);
+    if (size <= WIRE_CHUNK_BYTES) {
+        if (out) wire_put_paxos(out, group, m, shared_buf_bytes, true);
     } else if (peer_out_large(n, to)) {
         struct peer *p = n->peers[to];
         out_send(p);
-        wire_put_paxos(&head, group, m, value_bytes, false);
-        bulk_put(&p->out_bulk, wire_frame_order(buf_bytes(&head)), &head, values, m->entry_count);
+        wire_put_paxos(&head, group, m, shared_buf_bytes, false);
+        chunker_send(&p->out_chunker, wire_frame_order(buf_bytes(&head)), &head, values, m->entry_count);
     }
 }
 
 bool peer_sending(const struct node *n, uint16_t to, uint32_t group)
 {
     const struct peer *p = n->peers[to];
-    return p && bulk_has(&p->out_bulk, wire_group_order(group));
+    return p && chunker_has_queued(&p->out_chunker, wire_group_order(group));
 }
 
 /* Clients' commands and the replies to them are many and small: a frame takes all of a turn. */
@@ -110,30 +110,30 @@ static void batch_end(uint8_t type, struct buf *rows, struct buf *frames)
 
 /* A large one gets a frame of its own, and so does what follows it of the same client: others'
  * commands pass. */
-static void put_alone(struct peer *p, const struct wire_command *c, size_t size)
+static void put_in_own_frame(struct peer *p, const struct wire_command *c, size_t size)
 {
     struct buf frame = {0};
     struct bytes last = c->args.count ? c->args.v[c->args.count - 1] : (struct bytes){0};
-    struct value *held = c->memory && last.size > BULK_FROM ? value_part(c->memory, last) : NULL;
+    struct shared_buf *held = c->shared_args && last.size > WIRE_CHUNK_BYTES ? shared_buf_slice(c->shared_args, last) : NULL;
     batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
     out_send(p);
     (void)buf_reserve(&frame, size - (held ? last.size : 0) + 1024); /* nearly always enough */
     size_t begun = wire_begin(&frame, WIRE_COMMAND);
     (held ? wire_put_command_head : wire_put_command)(&frame, c);
     if (held)
-        wire_end_before(&frame, begun, last);
+        wire_end_with_tail(&frame, begun, last);
     else
         wire_end(&frame, begun);
-    bulk_put(&p->out_bulk, wire_command_order(c->client), &frame, &held, held ? 1 : 0);
-    value_release(held);
+    chunker_send(&p->out_chunker, wire_command_order(c->client), &frame, &held, held ? 1 : 0);
+    shared_buf_release(held);
 }
 
 void peer_put_command(struct peer *p, const struct wire_command *c)
 {
     size_t size = 0;
     for (uint32_t i = 0; i < c->args.count; i++) size += c->args.v[i].size;
-    if (size > BULK_FROM || bulk_has(&p->out_bulk, wire_command_order(c->client))) {
-        put_alone(p, c, size);
+    if (size > WIRE_CHUNK_BYTES || chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
+        put_in_own_frame(p, c, size);
         return;
     }
     wire_put_command(&p->commands, c);
@@ -148,27 +148,27 @@ void peer_put_reply(struct peer *p, const struct wire_reply *r)
 
 void peers_flush(struct node *n)
 {
-    for (int i = 1; i <= n->node_max; i++) {
+    for (int i = 1; i <= n->node_id_max; i++) {
         struct peer *p = n->peers[i];
         if (!p) continue;
         batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
         if (p->out_ready) {
-            if (p->out_frames.size > p->unhurried || (p->unhurried && node_due(n, p->unhurried_at)))
+            if (p->out_frames.size > p->lazy_bytes || (p->lazy_bytes && node_due(n, p->lazy_deadline)))
                 out_send(p);
-            bulk_move(&p->out_bulk, p->out);
+            chunker_flush(&p->out_chunker, p->out);
         }
         if (p->in) {
-            frames_send(p->in, &p->in_bulk, &p->in_frames);
-            bulk_move(&p->in_bulk, p->in);
+            frames_send(p->in, &p->in_chunker, &p->in_frames);
+            chunker_flush(&p->in_chunker, p->in);
         }
     }
 }
 
-void peer_warn(struct peer *p, const char *text, const char *who)
+void peer_warn(struct peer *p, const char *text, const char *address)
 {
     struct node *n = p->node;
     if (p->warned_at && n->now - p->warned_at < 10000 * MS) return;
     p->warned_at = n->now;
-    node_log(n, LOG_LEVEL_WARN, "node %u at %s: %s", p->id, who, text);
+    node_log(n, LOG_LEVEL_WARN, "node %u at %s: %s", p->id, address, text);
 }

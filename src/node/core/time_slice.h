@@ -13,17 +13,17 @@ void slice_spend(struct node *n, uint64_t ns, size_t bytes);
 void slice_measure(struct node *n); /* ... or has done what nobody can estimate: a script */
 struct slice_waiter {
     struct list link; /* list_remove: it waits no more */
-    void (*go)(struct slice_waiter *w);
+    void (*resume)(struct slice_waiter *w);
 };
 void slice_wait(struct node *n, struct slice_waiter *w);
-void slice_turn(struct node *n);
+void slice_run_waiters(struct node *n);
 static inline bool slice_is_over(const struct node *n)
 {
-    return n->slice.left <= 0;
+    return n->slice.left_ns <= 0;
 }
-static inline uint64_t slice_light(const struct node *n) /* ns that are not counted */
+static inline uint64_t slice_cheap_ns(const struct node *n) /* ns that are not counted */
 {
-    return n->config.read_ns / 512;
+    return n->config.inline_read_ns / 512;
 }
 /* Once the slice is over these are still tried, for they are mostly light (run_options.brief). */
 static inline bool slice_admits(const struct node *n, const struct command *cmd)

@@ -4,9 +4,9 @@
 
 #include <openssl/rand.h>
 
-#define SAME_WITHIN_MS 60000
+#define LOG_MERGE_WINDOW_MS 60000
 
-static int shown(struct bytes word)
+static int shown_size(struct bytes word)
 {
     return (int)(word.size < 128 ? word.size : 128);
 }
@@ -15,7 +15,7 @@ static int shown(struct bytes word)
 
 static bool is_password(struct bytes rule)
 {
-    return bytes_begins(rule, ">") || bytes_begins(rule, "<");
+    return bytes_starts_with(rule, ">") || bytes_starts_with(rule, "<");
 }
 
 static void put_rule(struct bytes rule, struct buf *out)
@@ -26,31 +26,31 @@ static void put_rule(struct bytes rule, struct buf *out)
     auth_hash(bytes_of(rule.data + 1, rule.size - 1), out);
 }
 
-static void change(struct local *l, const char *how, const struct bytes *word, uint32_t count)
+static void change_users(struct local_context *l, const char *operation, const struct bytes *args, uint32_t count)
 {
     const struct access *a = &l->n->access;
     struct bytes *v = mem_alloc((3 + count) * sizeof *v);
-    v[0] = BYTES("users"), v[1] = a->epoch ? BYTES("") : buf_bytes(&a->row), v[2] = bytes_str(how);
-    memcpy(v + 3, word, count * sizeof *v);
-    decree(l, v, 3 + count);
+    v[0] = BYTES("users"), v[1] = a->epoch ? BYTES("") : buf_bytes(&a->row), v[2] = bytes_str(operation);
+    memcpy(v + 3, args, count * sizeof *v);
+    cluster_config_change(l, v, 3 + count);
     mem_free(v);
 }
 
 /* An argument is one rule, or one selector: a pattern with a space must not become two rules. */
-static bool is_one(struct bytes rule)
+static bool is_single_rule(struct bytes rule)
 {
     for (size_t i = 0; i < rule.size && !is_password(rule); i++)
         if (rule.data[i] <= ' ' && (rule.data[0] != '(' || rule.data[i - 1] == ')')) return false;
     return true;
 }
 
-static void setuser(struct local *l)
+static void setuser(struct local_context *l)
 {
     struct buf rules = {0};
     uint32_t i = 3;
     if (is_password(l->a->v[2]))
         return reply_error(l->out, "ERR the user's name comes first, then its password");
-    while (i < l->a->count && rules.size <= USER_TEXT_MAX && is_one(l->a->v[i]))
+    while (i < l->a->count && rules.size <= USER_TEXT_MAX && is_single_rule(l->a->v[i]))
         put_rule(l->a->v[i++], &rules);
     if (i < l->a->count && rules.size <= USER_TEXT_MAX)
         reply_errorf(
@@ -58,22 +58,22 @@ static void setuser(struct local *l)
             "ERR Error in ACL SETUSER modifier number %u: Syntax error: a rule has no spaces",
             i - 2);
     else
-        change(l, "set", (struct bytes[]){l->a->v[2], buf_bytes(&rules)}, 2);
+        change_users(l, "set", (struct bytes[]){l->a->v[2], buf_bytes(&rules)}, 2);
     buf_deinit(&rules);
 }
 
-void acl_require(struct local *l, struct bytes password)
+void acl_set_default_password(struct local_context *l, struct bytes password)
 {
     struct buf rules = buf_copy(password.size ? BYTES("resetpass #") : BYTES("nopass"));
     if (password.size) auth_hash(password, &rules);
-    change(l, "set", (struct bytes[]){BYTES("default"), buf_bytes(&rules)}, 2);
+    change_users(l, "set", (struct bytes[]){BYTES("default"), buf_bytes(&rules)}, 2);
     buf_deinit(&rules);
 }
 
-static void deluser(struct local *l)
+static void deluser(struct local_context *l)
 {
     if (l->a->count - 2 > USERS_MAX) return reply_error(l->out, "ERR there are not so many users");
-    change(l, "del", l->a->v + 2, l->a->count - 2);
+    change_users(l, "del", l->a->v + 2, l->a->count - 2);
 }
 
 /* ---- the file ---- */
@@ -105,62 +105,62 @@ static int write_file(struct node *n, struct buf *text)
 }
 
 /* what: it saves. */
-static void load_or_save(struct local *l)
+static void load_or_save(struct local_context *l)
 {
     struct buf text = {0};
     if (!l->n->config.users_file)
         return reply_error(
             l->out, "ERR this node has no --aclfile; users are kept by the cluster without one");
-    int result = (l->row->what ? write_file : acl_read_file)(l->n, &text);
+    int result = (l->handler->variant ? write_file : acl_read_file)(l->n, &text);
     if (result)
         reply_errorf(l->out, "ERR --aclfile: %s", strerror(-result));
-    else if (l->row->what)
+    else if (l->handler->variant)
         reply_ok(l->out);
     else
-        change(l, "load", (struct bytes[]){buf_bytes(&text)}, 1);
+        change_users(l, "load", (struct bytes[]){buf_bytes(&text)}, 1);
     buf_deinit(&text);
 }
 
 /* ---- questions ---- */
 
 /* what: with their rules. */
-static void list(struct local *l)
+static void list(struct local_context *l)
 {
     const struct users *all = l->n->access.users;
     reply_array(l->out, all->count);
     for (uint32_t i = 0; i < all->count; i++) {
         struct buf line = {0};
-        if (l->row->what) put_line(all->user[i], &line);
+        if (l->handler->variant) put_line(all->user[i], &line);
         reply_bulk(l->out, line.size ? buf_bytes(&line) : bytes_str(all->user[i]->name));
         buf_deinit(&line);
     }
 }
 
-static void getuser(struct local *l)
+static void getuser(struct local_context *l)
 {
     const struct user *u = users_find(l->n->access.users, l->a->v[2]);
     u ? user_reply(u, l->out) : reply_nil(l->out);
 }
 
-static void whoami(struct local *l)
+static void whoami(struct local_context *l)
 {
     reply_bulk_str(l->out, l->c->user->name);
 }
 
-static void cat(struct local *l)
+static void cat(struct local_context *l)
 {
     struct bytes name = l->a->v[l->a->count - 1];
     struct bytes v[] = {BYTES("command"), BYTES("list"), BYTES("filterby"), BYTES("aclcat"), name};
     if (l->a->count > 3) return reply_error(l->out, ERR_SYNTAX);
-    if (l->a->count == 3 && needs_category(name) < 0)
-        return reply_errorf(l->out, "ERR Unknown category '%.*s'", shown(name), name.data);
+    if (l->a->count == 3 && acl_category_find(name) < 0)
+        return reply_errorf(l->out, "ERR Unknown category '%.*s'", shown_size(name), name.data);
     if (l->a->count == 3) return command_command(&(struct cmd_args){v, 5}, l->out);
-    reply_array(l->out, NEEDS_CATEGORIES);
-    for (unsigned i = 0; i < NEEDS_CATEGORIES; i++)
-        reply_bulk_str(l->out, needs_category_name(i) + 1);
+    reply_array(l->out, ACL_CATEGORY_COUNT);
+    for (unsigned i = 0; i < ACL_CATEGORY_COUNT; i++)
+        reply_bulk_str(l->out, acl_category_name(i) + 1);
 }
 
-static void genpass(struct local *l)
+static void genpass(struct local_context *l)
 {
     uint8_t digits[1024];
     int64_t bits = 256;
@@ -174,21 +174,21 @@ static void genpass(struct local *l)
     reply_bulk(l->out, bytes_of(digits, (size_t)(bits + 3) / 4));
 }
 
-static void dryrun(struct local *l)
+static void dryrun(struct local_context *l)
 {
     struct cmd_args a = {l->a->v + 3, l->a->count - 3}, rest;
     const struct user *u = users_find(l->n->access.users, l->a->v[2]);
-    const struct command *c = command_find(&a, NULL), *inner = gate_inner(c, &a, &rest);
+    const struct command *c = command_find(&a, NULL), *inner = command_unwrap(c, &a, &rest);
     struct buf text = {0};
     if (!u)
-        return reply_errorf(l->out, "ERR User '%.*s' not found", shown(l->a->v[2]),
+        return reply_errorf(l->out, "ERR User '%.*s' not found", shown_size(l->a->v[2]),
                             l->a->v[2].data);
     if (!inner)
-        return reply_errorf(l->out, "ERR Command '%.*s' not found", shown(rest.v[0]),
+        return reply_errorf(l->out, "ERR Command '%.*s' not found", shown_size(rest.v[0]),
                             rest.v[0].data);
     if (!command_check_arity(inner, &rest, l->out)) return;
-    struct denial d = user_judge(u, c, &a, l->c->db);
-    if (!d.kind) d = user_judge(u, inner, &rest, l->c->db);
+    struct denial d = user_check_command(u, c, &a, l->c->db);
+    if (!d.kind) d = user_check_command(u, inner, &rest, l->c->db);
     if (!d.kind) return reply_ok(l->out);
     denial_explain(u, &d, &text);
     reply_bulk(l->out, buf_bytes(&text));
@@ -197,69 +197,69 @@ static void dryrun(struct local *l)
 
 /* ---- ACL LOG ---- */
 
-struct refusal {
-    struct refusal *older;
-    struct what {
+struct acl_log_entry {
+    struct acl_log_entry *older;
+    struct acl_log_key {
         const char *reason, *context;
         char object[136], user[136];
-    } what;
+    } key;
     struct buf client;
     int64_t id, count, first_ms, last_ms;
 };
 
-static void forget_from(struct refusal **at)
+static void log_truncate(struct acl_log_entry **at)
 {
-    for (struct refusal *r; (r = *at); mem_free(r)) *at = r->older, buf_deinit(&r->client);
+    for (struct acl_log_entry *r; (r = *at); mem_free(r)) *at = r->older, buf_deinit(&r->client);
 }
 
-void acl_forget(struct node *n)
+void acl_log_clear(struct node *n)
 {
-    forget_from(&n->access.refusals);
+    log_truncate(&n->access.denials);
 }
 
 /* Takes the one out that says the same; else it is a new one, and the oldest may go. */
-static struct refusal *refusal_like(struct node *n, const struct what *what)
+static struct acl_log_entry *log_take_or_create(struct node *n, const struct acl_log_key *key)
 {
-    struct refusal **at = &n->access.refusals, *r;
-    for (uint64_t i = 1; i < n->access.refusals_max && (r = *at); i++, at = &r->older)
-        if (memcmp(&r->what, what, sizeof *what) == 0 && n->wall_ms - r->last_ms < SAME_WITHIN_MS)
+    struct acl_log_entry **at = &n->access.denials, *r;
+    for (uint64_t i = 1; i < n->access.denials_max && (r = *at); i++, at = &r->older)
+        if (memcmp(&r->key, key, sizeof *key) == 0 && n->wall_ms - r->last_ms < LOG_MERGE_WINDOW_MS)
             return *at = r->older, r;
-    forget_from(at);
+    log_truncate(at);
     r = mem_alloc(sizeof *r);
-    *r = (struct refusal){
-        .what = *what, .id = (int64_t)n->access.refusal_id++, .first_ms = n->wall_ms};
+    *r = (struct acl_log_entry){
+        .key = *key, .id = (int64_t)n->access.denial_id++, .first_ms = n->wall_ms};
     return r;
 }
 
-void acl_note(struct node *n, struct client *c, struct bytes user, const struct denial *d,
+void acl_log_add(struct node *n, struct client *c, struct bytes user, const struct denial *d,
               const char *context)
 {
     static const char *const reasons[] = {"", "command", "database", "key", "channel", "auth"};
-    struct what what = {reasons[d->kind], context};
+    struct acl_log_key key = {reasons[d->kind], context};
     if (d->kind < DENIED_KEY)
-        command_full_name(d->command, what.object);
+        command_full_name(d->command, key.object);
     else
-        copy_word(what.object, sizeof what.object, bytes_of(d->name.data, (size_t)shown(d->name)));
-    copy_word(what.user, sizeof what.user, user);
-    struct refusal *r = refusal_like(n, &what);
-    r->older = n->access.refusals, n->access.refusals = r;
+        copy_to_string(key.object, sizeof key.object, bytes_of(d->name.data, (size_t)shown_size(d->name)));
+    copy_to_string(key.user, sizeof key.user, user);
+    struct acl_log_entry *r = log_take_or_create(n, &key);
+    r->older = n->access.denials, n->access.denials = r;
     r->count++, r->last_ms = n->wall_ms;
     buf_clear(&r->client);
-    if (c) client_line(c, &r->client), r->client.size--;
-    if (!n->access.refusals_max) acl_forget(n);
+    if (c) client_put_info(c, &r->client), r->client.size--;
+    if (!n->access.denials_max) acl_log_clear(n);
     n->stats.denied[d->kind]++;
-    audit(n, c, "denied", (struct bytes[]){user, bytes_str(what.reason), bytes_str(what.object)},
+    audit_event(n, c, "denied", (struct bytes[]){user, bytes_str(key.reason), bytes_str(key.object)},
           3);
 }
 
-static void reply_refusal(const struct refusal *r, int64_t now_ms, struct reply *out)
+static void reply_log_entry(const struct acl_log_entry *r, int64_t now_ms, struct reply *out)
 {
     reply_map(out, 10);
     reply_bulk_str(out, "count"), reply_i64(out, r->count);
-    reply_bulk_str(out, "reason"), reply_bulk_str(out, r->what.reason);
-    reply_bulk_str(out, "context"), reply_bulk_str(out, r->what.context);
-    reply_bulk_str(out, "object"), reply_bulk_str(out, r->what.object);
-    reply_bulk_str(out, "username"), reply_bulk_str(out, r->what.user);
+    reply_bulk_str(out, "reason"), reply_bulk_str(out, r->key.reason);
+    reply_bulk_str(out, "context"), reply_bulk_str(out, r->key.context);
+    reply_bulk_str(out, "object"), reply_bulk_str(out, r->key.object);
+    reply_bulk_str(out, "username"), reply_bulk_str(out, r->key.user);
     reply_bulk_str(out, "age-seconds"), reply_double(out, (double)(now_ms - r->last_ms) / 1000);
     reply_bulk_str(out, "client-info"), reply_bulk(out, buf_bytes(&r->client));
     reply_bulk_str(out, "entry-id"), reply_i64(out, r->id);
@@ -267,20 +267,20 @@ static void reply_refusal(const struct refusal *r, int64_t now_ms, struct reply 
     reply_bulk_str(out, "timestamp-last-updated"), reply_i64(out, r->last_ms);
 }
 
-static void refusals(struct local *l)
+static void acl_log_command(struct local_context *l)
 {
-    int64_t most = 10, count = 0;
+    int64_t limit = 10, count = 0;
     if (l->a->count > 3) return reply_error(l->out, ERR_SYNTAX);
-    if (arg_is(l, 2, "reset")) return acl_forget(l->n), reply_ok(l->out);
-    if (l->a->count == 3 && !bytes_to_i64(l->a->v[2], &most))
+    if (arg_is(l, 2, "reset")) return acl_log_clear(l->n), reply_ok(l->out);
+    if (l->a->count == 3 && !bytes_to_i64(l->a->v[2], &limit))
         return reply_error(l->out, ERR_NOT_INTEGER);
-    for (struct refusal *r = l->n->access.refusals; r && count < most; r = r->older) count++;
+    for (struct acl_log_entry *r = l->n->access.denials; r && count < limit; r = r->older) count++;
     reply_array(l->out, (size_t)count);
-    for (struct refusal *r = l->n->access.refusals; count--; r = r->older)
-        reply_refusal(r, l->n->wall_ms, l->out);
+    for (struct acl_log_entry *r = l->n->access.denials; count--; r = r->older)
+        reply_log_entry(r, l->n->wall_ms, l->out);
 }
 
-const struct local_row acl_locals[] = {
+const struct local_handler acl_handlers[] = {
     {"acl|cat", cat},
     {"acl|deluser", deluser},
     {"acl|dryrun", dryrun},
@@ -288,7 +288,7 @@ const struct local_row acl_locals[] = {
     {"acl|getuser", getuser},
     {"acl|list", list, true},
     {"acl|load", load_or_save},
-    {"acl|log", refusals},
+    {"acl|log", acl_log_command},
     {"acl|save", load_or_save, true},
     {"acl|setuser", setuser},
     {"acl|users", list},

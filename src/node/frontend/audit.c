@@ -2,14 +2,14 @@
  * node's clients ask, when it has passed the gate, and never a password. */
 #include "node/frontend/server_commands.h"
 
-#define WORD_MAX  1024u /* bytes that are shown of an argument */
-#define WORDS_MAX 1024u /* that MONITOR shows */
+#define ARG_BYTES_MAX  1024u /* bytes that are shown of an argument */
+#define MONITOR_ARGS_MAX 1024u /* that MONITOR shows */
 
 /* `escape` stands before the two hex digits of a byte that is not printed. */
 static void put_quoted(struct buf *out, struct bytes s, const char *escape)
 {
     buf_u8(out, '"');
-    for (size_t i = 0; i < s.size && i < WORD_MAX; i++) {
+    for (size_t i = 0; i < s.size && i < ARG_BYTES_MAX; i++) {
         uint8_t b = s.data[i];
         if (b == '"' || b == '\\') buf_u8(out, '\\');
         if (b < ' ' || b > '~') {
@@ -19,10 +19,10 @@ static void put_quoted(struct buf *out, struct bytes s, const char *escape)
         }
         buf_u8(out, b);
     }
-    buf_append_bytes(out, s.size > WORD_MAX ? BYTES("...\"") : BYTES("\""));
+    buf_append_bytes(out, s.size > ARG_BYTES_MAX ? BYTES("...\"") : BYTES("\""));
 }
 
-static void put_word(void *ctx, struct bytes word)
+static void put_arg(void *ctx, struct bytes word)
 {
     struct buf *line = ctx;
     if (line->data[line->size - 1] != '[') buf_u8(line, ',');
@@ -59,18 +59,18 @@ static void line_end(const struct node *n, struct buf *take_line)
 }
 
 /* Strangers must not fill the disk: ten lines a second, beyond a thousand. */
-static bool is_too_many(struct node *n)
+static bool is_rate_limited(struct node *n)
 {
     return !rate_limit_admit(&n->access.audit_rate, n->now, 100 * MS, 1000);
 }
 
-void audit(struct node *n, const struct client *c, const char *event, const struct bytes *word,
+void audit_event(struct node *n, const struct client *c, const char *event, const struct bytes *word,
            uint32_t count)
 {
-    if (!n->config.audit || ((!c || c->stranger) && is_too_many(n))) return;
+    if (!n->config.audit || ((!c || c->needs_auth) && is_rate_limited(n))) return;
     struct buf line =
-        line_begin(n, c, c && !c->stranger ? c->user : NULL, c ? multi_database(c) : 0, event);
-    for (uint32_t i = 0; i < count; i++) put_word(&line, word[i]);
+        line_begin(n, c, c && !c->needs_auth ? c->user : NULL, c ? multi_database(c) : 0, event);
+    for (uint32_t i = 0; i < count; i++) put_arg(&line, word[i]);
     line_end(n, &line);
 }
 
@@ -83,7 +83,7 @@ static bool is_administrative(const struct command *cmd)
     for (size_t i = 0; is_job && i < sizeof job_commands / sizeof *job_commands; i++)
         if (strcmp(cmd->name, job_commands[i]) == 0) return true;
     return cmd->flags & CMD_ADMIN || (cmd->flags & CMD_WRITE && cmd->flags & CMD_LIBRARY) ||
-           cmd->kind == CMD_IS_SCRIPT_FLUSH || needs_of_all(cmd);
+           cmd->kind == CMD_IS_SCRIPT_FLUSH || acl_required_global_access(cmd);
 }
 
 /* What concerns the server or all keys, in full; of commands on keys, by rule, never the values. */
@@ -91,18 +91,18 @@ static void record(struct node *n, const struct client *c, const struct user *u,
                    const struct command *cmd, const struct cmd_args *a)
 {
     bool writes = cmd->flags & CMD_WRITE;
-    bool whole = is_administrative(cmd);
-    unsigned does = cmd->flags & CMD_SCRIPT ? NEED_BOTH : writes ? NEED_WRITE : NEED_READ;
-    if (!whole && !(u->audit & does && (cmd->first || cmd->flags & CMD_WALK))) return;
-    struct buf line = line_begin(n, c, u, db, whole ? "admin" : writes ? "write" : "read");
-    whole |= cmd->flags & CMD_ROAMS; /* its patterns name keys */
-    for (uint32_t i = 0; i < (whole ? a->count : cmd->parent ? 2 : 1); i++)
-        put_word(&line, needs_shown(cmd, a, i));
-    if (!whole) (void)command_keys(cmd, a, put_word, &line);
+    bool all_args = is_administrative(cmd);
+    unsigned access = cmd->flags & CMD_SCRIPT ? ACL_ACCESS_READ_WRITE : writes ? ACL_ACCESS_WRITE : ACL_ACCESS_READ;
+    if (!all_args && !(u->audit & access && (cmd->first || cmd->flags & CMD_SCANS_KEYSPACE))) return;
+    struct buf line = line_begin(n, c, u, db, all_args ? "admin" : writes ? "write" : "read");
+    all_args |= cmd->flags & CMD_UNDECLARED_KEYS; /* its patterns name keys */
+    for (uint32_t i = 0; i < (all_args ? a->count : cmd->parent ? 2 : 1); i++)
+        put_arg(&line, acl_redact_argument(cmd, a, i));
+    if (!all_args) (void)command_keys(cmd, a, put_arg, &line);
     line_end(n, &line);
 }
 
-void audit_called(void *node, const struct user *u, const struct command *cmd,
+void audit_script_command(void *node, const struct user *u, const struct command *cmd,
                   const struct cmd_args *a, uint8_t db)
 {
     struct node *n = node;
@@ -118,20 +118,20 @@ void audit_command(struct client *c, const struct command *cmd, const struct cmd
     if (list_empty(all) || cmd->flags & CMD_ADMIN) return;
     buf_printf(&line, "+%lld.%03d000 [%u %s]", (long long)n->wall_ms / 1000,
                (int)(n->wall_ms % 1000), c->db, c->conn->peer);
-    for (uint32_t i = 0; i < a->count && i < WORDS_MAX; i++)
-        buf_u8(&line, ' '), put_quoted(&line, needs_shown(cmd, a, i), "\\x");
+    for (uint32_t i = 0; i < a->count && i < MONITOR_ARGS_MAX; i++)
+        buf_u8(&line, ' '), put_quoted(&line, acl_redact_argument(cmd, a, i), "\\x");
     buf_append_bytes(&line, BYTES("\r\n"));
     for (struct list *l = all->next; l != all; l = l->next)
-        if (l != &c->monitor) client_give(LIST_OF(l, struct client, monitor), buf_bytes(&line));
+        if (l != &c->monitor) client_push_or_close(LIST_OF(l, struct client, monitor), buf_bytes(&line));
     buf_deinit(&line);
 }
 
-static void monitor(struct local *l)
+static void monitor(struct local_context *l)
 {
     struct client *c = l->c;
     if (list_empty(&c->monitor)) list_push(&l->n->access.monitors, &c->monitor);
-    c->pushes_after = c->answer_seq + c->answer_count + 1;
+    c->pushes_after = c->reply_seq + c->reply_count + 1;
     reply_ok(l->out);
 }
 
-const struct local_row audit_locals[] = {{"monitor", monitor}, {0}};
+const struct local_handler audit_handlers[] = {{"monitor", monitor}, {0}};

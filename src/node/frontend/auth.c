@@ -6,9 +6,9 @@
 #include <openssl/sha.h>
 #include <stdio.h>
 
-#define GUESS_COSTS  (100 * MS) /* a wrong password, for that address and user */
-#define GUESS_CREDIT (20 * GUESS_COSTS)
-#define OPS_CREDIT   (100 * MS)
+#define FAILED_AUTH_COST_NS  (100 * MS) /* a wrong password, for that address and user */
+#define FAILED_AUTH_BURST_NS (20 * FAILED_AUTH_COST_NS)
+#define OPS_BURST_NS   (100 * MS)
 
 void auth_hash(struct bytes password, struct buf *out)
 {
@@ -17,12 +17,12 @@ void auth_hash(struct bytes password, struct buf *out)
     for (size_t i = 0; i < sizeof sum; i++) buf_printf(out, "%02x", sum[i]);
 }
 
-static struct user *default_of(const struct node *n)
+static struct user *default_user(const struct node *n)
 {
     return n->access.users->user[0];
 }
 
-static bool is_open(const struct user *u)
+static bool needs_no_password(const struct user *u)
 {
     return u->on && u->nopass;
 }
@@ -31,48 +31,48 @@ static bool is_open(const struct user *u)
 
 void auth_end(struct client *c)
 {
-    if (c->user && !c->stranger) c->user->clients--;
+    if (c->user && !c->needs_auth) c->user->clients--;
     c->user = NULL;
 }
 
-static bool is_full(const struct user *u)
+static bool is_at_client_limit(const struct user *u)
 {
     return u->clients_max && u->clients >= u->clients_max;
 }
 
-static void become(struct client *c, struct user *u, bool known)
+static void set_user(struct client *c, struct user *u, bool authenticated)
 {
     auth_end(c);
     c->user = u;
-    c->ticket = users_ticket(u);
-    c->known = known;
-    c->stranger = !known && (!is_open(u) || is_full(u));
-    u->clients += !c->stranger;
+    c->user_id = users_request_id(u);
+    c->authenticated = authenticated;
+    c->needs_auth = !authenticated && (!needs_no_password(u) || is_at_client_limit(u));
+    u->clients += !c->needs_auth;
 }
 
-static struct user *certified(const struct node *n, const struct io_conn *conn)
+static struct user *certificate_user(const struct node *n, const struct io_conn *conn)
 {
     struct user *u =
-        conn->certified ? users_find(n->access.users, bytes_str(conn->certified)) : NULL;
+        conn->cert_user ? users_find(n->access.users, bytes_str(conn->cert_user)) : NULL;
     return u && u->on ? u : NULL;
 }
 
-struct user *auth_unasked(const struct node *n, const struct io_conn *conn)
+struct user *auth_implicit_user(const struct node *n, const struct io_conn *conn)
 {
-    struct user *u = certified(n, conn);
-    return u || !is_open(default_of(n)) ? u : default_of(n);
+    struct user *u = certificate_user(n, conn);
+    return u || !needs_no_password(default_user(n)) ? u : default_user(n);
 }
 
-bool auth_protects(const struct node *n, const struct io_conn *conn)
+bool auth_protected_mode_rejects(const struct node *n, const struct io_conn *conn)
 {
-    return n->config.protected_mode && is_open(default_of(n)) && !io_is_loopback(conn->peer);
+    return n->config.protected_mode && needs_no_password(default_user(n)) && !io_is_loopback(conn->peer);
 }
 
 void auth_begin(struct client *c)
 {
-    struct user *u = certified(c->node, c->conn);
+    struct user *u = certificate_user(c->node, c->conn);
     auth_end(c);
-    become(c, u ? u : default_of(c->node), u && !is_full(u));
+    set_user(c, u ? u : default_user(c->node), u && !is_at_client_limit(u));
 }
 
 static bool has_password(const struct user *u, struct bytes password)
@@ -80,8 +80,8 @@ static bool has_password(const struct user *u, struct bytes password)
     struct buf hash = {0};
     bool has = u->nopass;
     auth_hash(password, &hash);
-    for (size_t at = 0; at < u->hashes.size; at += USER_HASH)
-        has |= CRYPTO_memcmp(u->hashes.data + at, hash.data, USER_HASH) == 0;
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+        has |= CRYPTO_memcmp(u->hashes.data + at, hash.data, USER_HASH_SIZE) == 0;
     buf_deinit(&hash);
     return has;
 }
@@ -91,63 +91,63 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
 {
     struct access *a = &n->access;
     struct user *u =
-        bytes_equal(name, BYTES(USERS_RESCUE)) ? &a->rescuer : users_find(a->users, name);
+        bytes_equal(name, BYTES(USERS_RESCUE)) ? &a->rescue_user : users_find(a->users, name);
     const char *port = strrchr(conn->peer, ':');
-    if (!u) u = &a->users->nobody;
-    if (u == &a->rescuer && !u->hashes.size && n->config.rescue)
-        auth_hash(bytes_str(n->config.rescue), &u->hashes); /* only now: it wakes OpenSSL */
+    if (!u) u = &a->users->unknown_user;
+    if (u == &a->rescue_user && !u->hashes.size && n->config.rescue_password)
+        auth_hash(bytes_str(n->config.rescue_password), &u->hashes); /* only now: it wakes OpenSSL */
 
     struct bytes host = bytes_of(conn->peer, port ? (size_t)(port - conn->peer) : 0);
     uint64_t from = hash64(host, n->identity.disk);
-    struct guesser *g = &a->guesser[from % ACCESS_GUESSERS];
+    struct auth_throttle *g = &a->throttle[from % ACCESS_THROTTLE_SOURCES];
     uint64_t *until = &g->until[hash64(name, from) % (sizeof g->until / sizeof *g->until)];
     *error = "ERR too many wrong passwords came from this address; try again in a second";
-    if (g->from == from && *until > n->now + GUESS_CREDIT) return NULL;
+    if (g->from == from && *until > n->now + FAILED_AUTH_BURST_NS) return NULL;
     if (has_password(u, password) && u->on) return u;
     g->from = from;
-    *until = (*until > n->now ? *until : n->now) + GUESS_COSTS;
+    *until = (*until > n->now ? *until : n->now) + FAILED_AUTH_COST_NS;
     *error = "WRONGPASS invalid username-password pair or user is disabled.";
     /* A name that nobody has may be a password. */
-    acl_note(n, a->asker, bytes_str(u->name), &(struct denial){DENIED_AUTH, .name = BYTES("AUTH")},
+    acl_log_add(n, a->current_client, bytes_str(u->name), &(struct denial){DENIED_AUTH, .name = BYTES("AUTH")},
              "toplevel");
     return NULL;
 }
 
-bool auth_check(struct client *c, struct bytes user, struct bytes password, struct reply *out)
+bool auth_login(struct client *c, struct bytes user, struct bytes password, struct reply *out)
 {
     const char *error;
-    c->node->access.asker = c;
+    c->node->access.current_client = c;
     struct user *u = auth_identify(c->node, c->conn, user, password, &error);
-    c->node->access.asker = NULL;
+    c->node->access.current_client = NULL;
     if (!u) return reply_error(out, error), false;
-    if ((u != c->user || c->stranger) && is_full(u))
+    if ((u != c->user || c->needs_auth) && is_at_client_limit(u))
         return reply_error(out, "ERR max number of clients reached for this user (its maxclients)"),
                false;
-    if (u != c->user && (c->listener || c->tracker || !list_empty(&c->monitor)))
+    if (u != c->user && (c->subscriber || c->tracker || !list_empty(&c->monitor)))
         return reply_error(out, "ERR a connection that subscribes, tracks keys or monitors cannot "
                                 "change its user; send RESET first"),
                false;
-    become(c, u, !u->nopass);
-    audit(c->node, c, "auth", NULL, 0);
-    if (u == &c->node->access.rescuer)
+    set_user(c, u, !u->nopass);
+    audit_event(c->node, c, "auth", NULL, 0);
+    if (u == &c->node->access.rescue_user)
         node_log(c->node, LOG_LEVEL_WARN, "%s has come in as " USERS_RESCUE, c->conn->peer);
     return true;
 }
 
-bool auth_has_turn(struct client *c)
+bool auth_rate_limit_admit(struct client *c)
 {
     struct user *u = c->user;
     uint64_t now = c->node->now;
-    if (c->stranger) return true;
-    if (u->paid_until > now + OPS_CREDIT) return false;
-    u->paid_until = (u->paid_until > now ? u->paid_until : now) + 1000 * MS / u->ops_max;
+    if (c->needs_auth) return true;
+    if (u->rate_limit_until > now + OPS_BURST_NS) return false;
+    u->rate_limit_until = (u->rate_limit_until > now ? u->rate_limit_until : now) + 1000 * MS / u->ops_max;
     return true;
 }
 
-const char *auth_refusal(const struct node *n, const struct io_conn *conn)
+const char *auth_connection_error(const struct node *n, const struct io_conn *conn)
 {
     if (n->client_count >= n->config.clients_max) return "ERR max number of clients reached";
-    if (!auth_protects(n, conn)) return NULL;
+    if (!auth_protected_mode_rejects(n, conn)) return NULL;
     return "DENIED synod is in protected mode: without a password it serves clients of its own "
            "machine only. Start it with --requirepass; or, on a network that you trust, with "
            "--protected-mode no";
@@ -163,11 +163,11 @@ static bool may_keep_subscriptions(const struct client *c, const struct user *u)
                                                    [TOPIC_PATTERN] = "psubscribe"};
     for (uint8_t kind = 0; kind < TOPIC_KINDS; kind++) {
         const struct command *cmd = command_named(names[kind]);
-        const struct list *all = &c->listener->subscriptions[kind];
+        const struct list *all = &c->subscriber->subscriptions[kind];
         for (struct list *l = all->next; l != all; l = l->next) {
-            const struct topic *t = LIST_OF(l, struct subscription, of_listener)->topic;
+            const struct topic *t = LIST_OF(l, struct subscription, subscriber_link)->topic;
             struct bytes words[] = {bytes_str(names[kind]), t->name};
-            if (user_judge(u, cmd, &(struct cmd_args){words, 2}, c->db).kind) return false;
+            if (user_check_command(u, cmd, &(struct cmd_args){words, 2}, c->db).kind) return false;
         }
     }
     return true;
@@ -175,52 +175,52 @@ static bool may_keep_subscriptions(const struct client *c, const struct user *u)
 
 /* Returns true if the connection may stay open after the users have changed. An open transaction
  * and key tracking depend on earlier checks that cannot be repeated, so any change ends them. */
-static bool may_stay(const struct client *c, const struct user *was)
+static bool may_stay_connected(const struct client *c, const struct user *old_user)
 {
-    const struct user *u = c->stranger ? &c->user->among->nobody : c->user;
-    const struct request *r = c->barrier;
-    if ((c->session || c->tracker) && !u->almighty && !user_same_rights(u, was)) return false;
-    if (c->listener && !may_keep_subscriptions(c, u)) return false;
-    if (r && r->command->awaits && user_judge(u, r->command, &r->args, r->db).kind) return false;
+    const struct user *u = c->needs_auth ? &c->user->owner->unknown_user : c->user;
+    const struct request *r = c->pipeline_blocker;
+    if ((c->session || c->tracker) && !u->unrestricted && !user_same_permissions(u, old_user)) return false;
+    if (c->subscriber && !may_keep_subscriptions(c, u)) return false;
+    if (r && r->command->blocks_on && user_check_command(u, r->command, &r->args, r->db).kind) return false;
     return list_empty(&c->monitor) ||
-           !user_judge(u, command_named("monitor"), &(struct cmd_args){0}, c->db).kind;
+           !user_check_command(u, command_named("monitor"), &(struct cmd_args){0}, c->db).kind;
 }
 
-static void denied(void *ctx, const struct user *u, const struct denial *d, const char *context)
+static void on_denied(void *ctx, const struct user *u, const struct denial *d, const char *context)
 {
     struct node *n = ctx;
-    struct client *c = n->access.asker;
+    struct client *c = n->access.current_client;
     const struct command *last = c ? c->last_command : NULL;
     if (c && !last) c->last_command = d->command; /* for the line about it */
-    acl_note(n, c, bytes_str(u->name), d, context);
+    acl_log_add(n, c, bytes_str(u->name), d, context);
     if (c) c->last_command = last;
     if (c && d->command->kind == CMD_IS_SELECT) c->closing = true; /* as client_may_select */
 }
 
-static void apply(struct user *u, struct bytes rules)
+static void apply_rules(struct user *u, struct bytes rules)
 {
     struct buf why = {0};
     (void)user_apply(u, rules, &why);
     buf_deinit(&why);
 }
 
-void auth_take_users(struct node *n, struct bytes row)
+void auth_apply_users(struct node *n, struct bytes row)
 {
     struct access *a = &n->access;
     struct users *old = a->users, *all = a->users = users_decode(row);
     buf_deinit(&a->row);
     a->row = buf_copy(row);
-    all->denied = denied, all->called = audit_called, all->ctx = n;
-    if (all->user[0]->nopass) apply(all->user[0], buf_bytes(&a->password));
+    all->on_denied = on_denied, all->on_script_call = audit_script_command, all->ctx = n;
+    if (all->user[0]->nopass) apply_rules(all->user[0], buf_bytes(&a->password));
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
-        if (c->user == &a->rescuer) continue;
-        struct user *was = c->user, *u = map_get(&all->by_id, was->id);
-        bool decrees = c->barrier && c->barrier->decrees; /* it is told how that ended */
-        become(c, u ? u : &all->nobody, c->known || decrees);
-        if (u && may_stay(c, was)) continue;
+        if (c->user == &a->rescue_user) continue;
+        struct user *old_user = c->user, *u = map_get(&all->by_id, old_user->id);
+        bool changes_config = c->pipeline_blocker && c->pipeline_blocker->changes_setting; /* it is told how that ended */
+        set_user(c, u ? u : &all->unknown_user, c->authenticated || changes_config);
+        if (u && may_stay_connected(c, old_user)) continue;
         c->closing = true;
-        if (!decrees) client_cut_off(c, "its user has lost the right to it");
+        if (!changes_config) client_close_async(c, "its user has lost the right to it");
     }
     users_release(old);
 }
@@ -248,31 +248,31 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 {
     struct access *a = &n->access;
     struct buf row = {0};
-    a->refusals_max = ACCESS_REFUSALS;
+    a->denials_max = ACCESS_DENIALS_MAX;
     if (n->config.password && *n->config.password)
         buf_u8(&a->password, '#'), auth_hash(bytes_str(n->config.password), &a->password);
-    user_init(&a->rescuer, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));
-    apply(&a->rescuer, BYTES("on audit=all ~* &* +@all"));
+    user_init(&a->rescue_user, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));
+    apply_rules(&a->rescue_user, BYTES("on audit=all ~* &* +@all"));
     bool good = !n->config.users_file || load_file(n, &row, error, error_size);
-    auth_take_users(n, buf_bytes(&row));
+    auth_apply_users(n, buf_bytes(&row));
     buf_deinit(&row);
-    audit(n, NULL, "start", NULL, 0);
+    audit_event(n, NULL, "start", NULL, 0);
     return good;
 }
 
 /* The file's users become the cluster's, if that has none. */
-void auth_look(struct node *n)
+void auth_tick(struct node *n)
 {
     struct access *a = &n->access;
-    if (a->epoch || !a->row.size || !n->ring.level || !node_every(n, &a->offer_at, 1000 * MS))
+    if (a->epoch || !a->row.size || !n->ring.cluster_version || !node_every(n, &a->offer_at, 1000 * MS))
         return;
-    ring_ask(n, (struct bytes[]){BYTES("users"), buf_bytes(&a->row), BYTES("keep")}, 3, NULL, NULL);
+    ring_send_command(n, (struct bytes[]){BYTES("users"), buf_bytes(&a->row), BYTES("keep")}, 3, NULL, NULL);
 }
 
 void auth_deinit(struct node *n)
 {
-    acl_forget(n);
+    acl_log_clear(n);
     users_release(n->access.users);
-    user_deinit(&n->access.rescuer);
+    user_deinit(&n->access.rescue_user);
     buf_deinit(&n->access.row), buf_deinit(&n->access.password);
 }

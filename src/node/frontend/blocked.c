@@ -24,68 +24,68 @@
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
 
-#define AGAIN_AFTER (20 * MS)  /* where a group could not be asked */
-#define SCAN_FOR    (200 * MS) /* groups that do not answer by then have nothing */
-#define AT_ONCE     (20 * MS)  /* who gets something by then has not waited */
-#define FIRST_TRY   (200 * MS) /* after this a command counts as blocked, whatever delays it */
-#define ID_TEXT     44         /* ms-seq */
+#define RETRY_DELAY_NS (20 * MS)  /* where a group could not be asked */
+#define PROBE_TIMEOUT_NS    (200 * MS) /* groups that do not answer by then have nothing */
+#define IMMEDIATE_NS     (20 * MS)  /* who gets something by then has not waited */
+#define FIRST_TRY_NS   (200 * MS) /* after this a command counts as blocked, whatever delays it */
+#define STREAM_ID_BYTES_MAX     44         /* ms-seq */
 
-struct word { /* asked of one group */
+struct group_wait { /* asked of one group */
     struct blocked *b;
     uint32_t group;
     struct request *r; /* NULL: it came, or could not be asked for */
     uint64_t epoch;    /* node->leader_epoch when it was asked */
-    bool said;         /* there is nothing now, or under this key: */
+    bool replied;         /* there is nothing now, or under this key: */
     struct buf key;
-    bool has;
+    bool ready;
 };
 
 struct blocked {
-    struct alarm alarm; /* its time is over, or it is to ask again */
-    uint64_t until;
+    struct timer timer; /* its time is over, or it is to ask again */
+    uint64_t deadline;
     struct request *r;
-    struct word *word;
-    uint32_t words;        /* 0: it does not wait, but is done */
-    bool first;            /* the command itself was not done yet: it may have an error to tell */
+    struct group_wait *waits;
+    uint32_t wait_count;        /* 0: it does not wait, but is done */
+    bool first_try;            /* the command itself was not done yet: it may have an error to tell */
     bool waited;           /* it has blocked, because its keys had nothing */
-    bool scans;            /* all groups are asked what they have now */
-    bool unsure;           /* ... are to be, for there may be something */
-    struct bytes *narrow;  /* the command's arguments for one key, while it is done for that; */
-    struct cmd_args whole; /* ... else they are these. NULL: for all */
-    bool told;             /* by the group `teller`, and nobody else was of the same */
-    bool over;             /* it has its answer */
-    bool ends;             /* it was to end while it was done: at the next nil, */
-    const char *error;     /* ... with this; or NULL */
+    bool probing;            /* all groups are asked what they have now */
+    bool needs_probe;           /* ... are to be, for there may be something */
+    struct bytes *narrowed_args;  /* the command's arguments for one key, while it is done for that; */
+    struct cmd_args original_args; /* ... else they are these. NULL: for all */
+    bool woken;             /* by the group `teller`, and nobody else was of the same */
+    bool finished;             /* it has its answer */
+    bool unblock_pending;             /* it was to end while it was done: at the next nil, */
+    const char *unblock_error;     /* ... with this; or NULL */
     bool counted;          /* in node->blocked_count */
-    uint32_t teller;
-    char (*id)[ID_TEXT]; /* [argument]: what stands there for a $; NULL: none does */
+    uint32_t woken_by_group;
+    char (*stream_ids)[STREAM_ID_BYTES_MAX]; /* [argument]: what stands there for a $; NULL: none does */
 };
 
 /* ---- time ---- */
 
-static void look_at(struct blocked *b, uint64_t at)
+static void set_timer(struct blocked *b, uint64_t at)
 {
-    struct alarms *all = &b->r->node->alarms;
-    alarm_clear(all, &b->alarm);
-    alarm_set(all, &b->alarm, at < b->until || b->scans ? at : b->until);
+    struct timer_heap *all = &b->r->node->timers;
+    timer_cancel(all, &b->timer);
+    timer_set(all, &b->timer, at < b->deadline || b->probing ? at : b->deadline);
 }
 
-static void look(struct alarm *a);
+static void on_timer(struct timer *a);
 
 /* ---- clients that disconnect ---- */
 
 static bool may_wait(const struct request *r, uint64_t *ms)
 {
-    return r->client && !r->traced && !r->client->session && await_time(r->command, &r->args, ms);
+    return r->client && !r->traced && !r->client->session && blocking_timeout(r->command, &r->args, ms);
 }
 
 /* The first try is exempt: a client may send BLPOP, half-close, and read an item that was there. */
 static uint64_t abandoned_from(const struct request *r)
 {
-    return r->blocked && r->blocked->waited ? r->came : r->came + FIRST_TRY;
+    return r->blocked && r->blocked->waited ? r->arrived_at : r->arrived_at + FIRST_TRY_NS;
 }
 
-bool block_is_abandoned(const struct request *r)
+bool blocked_is_abandoned(const struct request *r)
 {
     uint64_t ms;
     return may_wait(r, &ms) && r->node->now >= abandoned_from(r) &&
@@ -93,10 +93,10 @@ bool block_is_abandoned(const struct request *r)
 }
 
 /* The connection is closed in place of this request's reply (client.c, hangs_up). */
-static void close_instead(struct request *r)
+static void close_without_reply(struct request *r)
 {
     if (MUTANT(MUTANT_BLOCK_PIPELINE)) return;
-    r->given_up = true;
+    r->gave_up = true;
     r->client->closing = true;
 }
 
@@ -104,9 +104,9 @@ static void close_instead(struct request *r)
 static void cancel_if_ended(struct blocked *b)
 {
     struct request *r = b->r;
-    if (!r->client->conn->ended || (b->words && b->scans)) return;
-    alarm_clear(&r->node->alarms, &b->alarm);
-    alarm_set(&r->node->alarms, &b->alarm, abandoned_from(r));
+    if (!r->client->conn->ended || (b->wait_count && b->probing)) return;
+    timer_cancel(&r->node->timers, &b->timer);
+    timer_set(&r->node->timers, &b->timer, abandoned_from(r));
 }
 
 /* ---- asking ---- */
@@ -116,125 +116,125 @@ static uint32_t group_of(const struct node *n, struct bytes key)
     return n->slot_group[slot_of(key)];
 }
 
-struct gather { /* the arguments that concern one group */
+struct await_args { /* the arguments that concern one group */
     const struct node *node;
     uint32_t group;
     struct buf v; /* struct bytes */
     bool keys_only, first;
 };
 
-static void gather_word(struct gather *g, struct bytes word)
+static void await_args_add(struct await_args *g, struct bytes arg)
 {
-    buf_append(&g->v, &word, sizeof word);
+    buf_append(&g->v, &arg, sizeof arg);
 }
 
-static void gather_item(void *ctx, const struct await_item *item)
+static void await_args_add_item(void *ctx, const struct blocking_item *item)
 {
-    struct gather *g = ctx;
+    struct await_args *g = ctx;
     if (group_of(g->node, item->key) != g->group) return;
-    gather_word(g, item->key);
+    await_args_add(g, item->key);
     if (g->keys_only) return;
     static const char kinds[] = "lzsgLZSG";
-    gather_word(g, bytes_of(strchr(kinds, g->first ? item->kind - 32 : item->kind), 1));
-    gather_word(g, item->what);
+    await_args_add(g, bytes_of(strchr(kinds, g->first ? item->kind - 32 : item->kind), 1));
+    await_args_add(g, item->arg);
 }
 
 /* Calls `name` with `first`, if there is one, and what r waits for in this group. NULL: nothing. */
-static struct request *ask(struct request *r, uint32_t group, const char *name, struct bytes first)
+static struct request *send_to_group(struct request *r, uint32_t group, const char *name, struct bytes first)
 {
-    struct gather g = {
-        .node = r->node, .group = group, .keys_only = !first.size, .first = r->blocked->first};
+    struct await_args g = {
+        .node = r->node, .group = group, .keys_only = !first.size, .first = r->blocked->first_try};
     uint32_t head = first.size > 0;
-    if (head) gather_word(&g, first);
-    await_items(r->command, &r->args, gather_item, &g);
-    struct call c = {name, (struct bytes *)(void *)g.v.data, (uint32_t)(g.v.size / sizeof first),
+    if (head) await_args_add(&g, first);
+    blocking_items(r->command, &r->args, await_args_add_item, &g);
+    struct router_command c = {name, (struct bytes *)(void *)g.v.data, (uint32_t)(g.v.size / sizeof first),
                      .db = r->db};
-    struct request *q = c.count > head ? call_slot(r->node, slot_of(c.arg[head]), &c) : NULL;
+    struct request *q = c.count > head ? router_send_to_slot(r->node, slot_of(c.arg[head]), &c) : NULL;
     buf_deinit(&g.v);
     return q;
 }
 
-static void word_came(void *ctx, struct outcome got);
+static void on_await_reply(void *ctx, struct parsed_reply got);
 
-static void find_unknown(void *ctx, const struct await_item *item)
+static void find_unresolved_id(void *ctx, const struct blocking_item *item)
 {
-    *(bool *)ctx |= item->kind == 's' && bytes_equal(item->what, BYTES("$"));
+    *(bool *)ctx |= item->kind == 's' && bytes_equal(item->arg, BYTES("$"));
 }
 
 /* It waits from now on: whatever comes it will get. */
-static void count(struct blocked *b)
+static void count_as_blocked(struct blocked *b)
 {
     bool unknown = false;
-    await_items(b->r->command, &b->r->args, find_unknown, &unknown);
-    if (b->scans || b->counted || unknown) return;
+    blocking_items(b->r->command, &b->r->args, find_unresolved_id, &unknown);
+    if (b->probing || b->counted || unknown) return;
     b->counted = true;
     b->r->node->blocked_count++;
 }
 
-static void ask_word(struct blocked *b, struct word *w)
+static void send_await(struct blocked *b, struct group_wait *w)
 {
     w->epoch = b->r->node->leader_epoch;
     struct buf waited = {0};
-    buf_u64(&waited, b->scans ? AWAIT_NOW : 0); /* park_note_age */
-    w->r = ask(b->r, w->group, "synod|await", buf_bytes(&waited));
+    buf_u64(&waited, b->probing ? AWAIT_NOW : 0); /* park_note_age */
+    w->r = send_to_group(b->r, w->group, "synod|await", buf_bytes(&waited));
     buf_deinit(&waited);
     if (!w->r) { /* the map has just changed */
-        look_at(b, b->r->node->now + AGAIN_AFTER);
+        set_timer(b, b->r->node->now + RETRY_DELAY_NS);
         return;
     }
     w->r->deadline = UINT64_MAX;
-    request_rests(w->r, true);
-    w->r->done = word_came;
+    request_set_parked(w->r, true);
+    w->r->done = on_await_reply;
     w->r->done_ctx = w;
-    if (!b->scans) w->r->waits_since = b->r->came;
+    if (!b->probing) w->r->blocked_since = b->r->arrived_at;
 }
 
-static void add_group(void *ctx, const struct await_item *item)
+static void add_group(void *ctx, const struct blocking_item *item)
 {
     struct blocked *b = ctx;
     uint32_t group = group_of(b->r->node, item->key);
-    for (uint32_t i = 0; i < b->words; i++)
-        if (b->word[i].group == group) return;
-    b->word = mem_realloc(b->word, (b->words + 1) * sizeof *b->word);
-    b->word[b->words++] = (struct word){.b = b, .group = group};
+    for (uint32_t i = 0; i < b->wait_count; i++)
+        if (b->waits[i].group == group) return;
+    b->waits = mem_realloc(b->waits, (b->wait_count + 1) * sizeof *b->waits);
+    b->waits[b->wait_count++] = (struct group_wait){.b = b, .group = group};
 }
 
 /* It takes something of one of its keys, and says in which order. */
 static bool may_narrow(const struct command *c)
 {
-    return (c->awaits == 'l' || c->awaits == 'z') && c->last != 2;
+    return (c->blocks_on == 'l' || c->blocks_on == 'z') && c->last != 2;
 }
 
-static void ask_all(struct blocked *b)
+static void send_awaits(struct blocked *b)
 {
-    ASSERT(!b->words);
-    await_items(b->r->command, &b->r->args, add_group, b);
-    b->scans = b->unsure;
-    b->unsure = false;
-    b->waited |= !b->scans;
-    look_at(b, b->scans ? b->r->node->now + SCAN_FOR : b->until);
-    for (uint32_t i = 0; i < b->words; i++) ask_word(b, &b->word[i]);
-    count(b);
+    ASSERT(!b->wait_count);
+    blocking_items(b->r->command, &b->r->args, add_group, b);
+    b->probing = b->needs_probe;
+    b->needs_probe = false;
+    b->waited |= !b->probing;
+    set_timer(b, b->probing ? b->r->node->now + PROBE_TIMEOUT_NS : b->deadline);
+    for (uint32_t i = 0; i < b->wait_count; i++) send_await(b, &b->waits[i]);
+    count_as_blocked(b);
     cancel_if_ended(b);
 }
 
 /* Nobody waits for its answer any more. */
-static void forget(struct request *q)
+static void cancel_await(struct request *q)
 {
     q->done = NULL;
-    q->gone = true;
+    q->abandoned = true;
     if (q->state == REQUEST_FORWARDED) {
-        room_call_off(q, false);
+        credit_cancel(q, false);
         request_free(q);
     } else if (q->state == REQUEST_WAITING) {
-        park_end(q);
-        request_nudge(q);
+        key_wait_end(q);
+        request_wake(q);
     }
 }
 
-static void pass(struct request *r, uint32_t group)
+static void pass_wakeup(struct request *r, uint32_t group)
 {
-    if (!MUTANT(MUTANT_WORD_KEPT)) (void)ask(r, group, "synod|pass", (struct bytes){0});
+    if (!MUTANT(MUTANT_WAKEUP_NOT_PASSED_ON)) (void)send_to_group(r, group, "synod|pass", (struct bytes){0});
 }
 
 /* It does not wait any more. A group that gave its word meanwhile, or is about to, passes it on. */
@@ -243,16 +243,16 @@ static void stop_waiting(struct blocked *b)
     struct request *r = b->r;
     r->node->blocked_count -= b->counted;
     b->counted = false;
-    for (uint32_t i = 0; i < b->words; i++) {
-        buf_deinit(&b->word[i].key);
-        if (!b->word[i].r) continue;
-        forget(b->word[i].r);
-        if (!b->scans) pass(r, b->word[i].group);
+    for (uint32_t i = 0; i < b->wait_count; i++) {
+        buf_deinit(&b->waits[i].key);
+        if (!b->waits[i].r) continue;
+        cancel_await(b->waits[i].r);
+        if (!b->probing) pass_wakeup(r, b->waits[i].group);
     }
-    mem_free(b->word);
-    b->word = NULL;
-    b->words = 0;
-    alarm_clear(&b->r->node->alarms, &b->alarm);
+    mem_free(b->waits);
+    b->waits = NULL;
+    b->wait_count = 0;
+    timer_cancel(&b->r->node->timers, &b->timer);
 }
 
 /* ---- an answer ---- */
@@ -263,20 +263,20 @@ struct ids {
     struct reader in;
 };
 
-static void take_id(void *ctx, const struct await_item *item)
+static void resolve_stream_id(void *ctx, const struct blocking_item *item)
 {
     struct ids *ids = ctx;
     struct request *r = ids->b->r;
-    bool asked = item->kind == 's' && bytes_equal(item->what, BYTES("$"));
-    if (!asked || group_of(r->node, item->key) != ids->group) return;
+    bool is_dollar = item->kind == 's' && bytes_equal(item->arg, BYTES("$"));
+    if (!is_dollar || group_of(r->node, item->key) != ids->group) return;
     struct bytes id = reader_blob(&ids->in);
-    if (id.size == 0 || id.size > ID_TEXT) return;
-    if (!ids->b->id) ids->b->id = mem_zalloc(r->args.count * sizeof *ids->b->id);
-    memcpy(ids->b->id[item->at], id.data, id.size);
-    r->args.v[item->at] = bytes_of(ids->b->id[item->at], id.size);
+    if (id.size == 0 || id.size > STREAM_ID_BYTES_MAX) return;
+    if (!ids->b->stream_ids) ids->b->stream_ids = mem_zalloc(r->args.count * sizeof *ids->b->stream_ids);
+    memcpy(ids->b->stream_ids[item->arg_index], id.data, id.size);
+    r->args.v[item->arg_index] = bytes_of(ids->b->stream_ids[item->arg_index], id.size);
 }
 
-static void find_key(void *ctx, const struct await_item *item)
+static void find_key(void *ctx, const struct blocking_item *item)
 {
     struct bytes *key = ctx;
     if (bytes_equal(*key, item->key)) *key = item->key;
@@ -285,35 +285,35 @@ static void find_key(void *ctx, const struct await_item *item)
 static void narrow(struct blocked *b, struct bytes key)
 {
     struct request *r = b->r;
-    await_items(r->command, &r->args, find_key, &key); /* the command's own bytes */
-    b->whole = r->args;
-    b->narrow = mem_alloc((r->args.count + 1) * sizeof *b->narrow);
-    bool may = await_narrow(r->command, &b->whole, key, b->narrow, &r->args);
+    blocking_items(r->command, &r->args, find_key, &key); /* the command's own bytes */
+    b->original_args = r->args;
+    b->narrowed_args = mem_alloc((r->args.count + 1) * sizeof *b->narrowed_args);
+    bool may = blocking_narrow(r->command, &b->original_args, key, b->narrowed_args, &r->args);
     ASSERT(may);
 }
 
 static void widen(struct blocked *b)
 {
-    if (!b->narrow) return;
-    b->r->args = b->whole;
-    mem_free(b->narrow);
-    b->narrow = NULL;
+    if (!b->narrowed_args) return;
+    b->r->args = b->original_args;
+    mem_free(b->narrowed_args);
+    b->narrowed_args = NULL;
 }
 
 /* There is something under the key: the command is done again, for that one alone if it may. */
-static void go_on(struct blocked *b, struct bytes key)
+static void retry_command(struct blocked *b, struct bytes key)
 {
     struct request *r = b->r;
     bool one = may_narrow(r->command); /* what it was told of, or nobody would hear of that */
     struct buf copy = {0};
     buf_append_bytes(&copy, key); /* a word's */
-    b->first = false;
-    r->client->idles = r->node->now - r->came > AT_ONCE;
+    b->first_try = false;
+    r->client->expects_to_block = r->node->now - r->arrived_at > IMMEDIATE_NS;
     stop_waiting(b);
     if (one) narrow(b, buf_bytes(&copy));
     buf_deinit(&copy);
     cancel_if_ended(b);
-    dispatch_again(r);
+    dispatch_retry(r);
 }
 
 struct choice {
@@ -322,80 +322,80 @@ struct choice {
     bool found;
 };
 
-static void choose(void *ctx, const struct await_item *item)
+static void choose(void *ctx, const struct blocking_item *item)
 {
     struct choice *c = ctx;
-    for (uint32_t i = 0; i < c->b->words && !c->found; i++) {
-        const struct word *w = &c->b->word[i];
-        if (!w->has || !bytes_equal(buf_bytes(&w->key), item->key)) continue;
+    for (uint32_t i = 0; i < c->b->wait_count && !c->found; i++) {
+        const struct group_wait *w = &c->b->waits[i];
+        if (!w->ready || !bytes_equal(buf_bytes(&w->key), item->key)) continue;
         c->found = true;
         c->key = item->key;
     }
 }
 
-static bool is_scanned(const struct blocked *b)
+static bool all_probes_replied(const struct blocked *b)
 {
-    for (uint32_t i = 0; i < b->words; i++)
-        if (!b->word[i].said) return false;
+    for (uint32_t i = 0; i < b->wait_count; i++)
+        if (!b->waits[i].replied) return false;
     return true;
 }
 
-static void end(struct blocked *b)
+static void finish(struct blocked *b)
 {
     stop_waiting(b);
-    b->over = true;
-    if (b->r->client->conn->ended) close_instead(b->r);
+    b->finished = true;
+    if (b->r->client->conn->ended) close_without_reply(b->r);
     request_done(b->r); /* with the nil that it was answered */
 }
 
 /* All have said what they have, or had time to. That there is nothing is known of all before it is
  * said, however short the time was that the client gave. */
-static void end_scan(struct blocked *b)
+static void end_probe(struct blocked *b)
 {
     uint64_t now = b->r->node->now;
     struct choice c = {.b = b};
-    await_items(b->r->command, &b->r->args, choose, &c);
+    blocking_items(b->r->command, &b->r->args, choose, &c);
     if (c.found) {
-        go_on(b, c.key);
-    } else if (now < b->until) {
+        retry_command(b, c.key);
+    } else if (now < b->deadline) {
         stop_waiting(b);
-        ask_all(b);
-    } else if (is_scanned(b) || MUTANT(MUTANT_WORD_HASTY) || now > b->r->came + REQUEST_DEADLINE) {
-        end(b);
+        send_awaits(b);
+    } else if (all_probes_replied(b) || MUTANT(MUTANT_BLOCK_TIMEOUT_EARLY) || now > b->r->arrived_at + REQUEST_DEADLINE) {
+        finish(b);
     } else {
-        look_at(b, now + SCAN_FOR);
-        for (uint32_t i = 0; i < b->words; i++)
-            if (!b->word[i].r && !b->word[i].said) ask_word(b, &b->word[i]);
+        set_timer(b, now + PROBE_TIMEOUT_NS);
+        for (uint32_t i = 0; i < b->wait_count; i++)
+            if (!b->waits[i].r && !b->waits[i].replied) send_await(b, &b->waits[i]);
     }
 }
 
-static void word_came(void *ctx, struct outcome got)
+static void on_await_reply(void *ctx, struct parsed_reply got)
 {
-    struct word *w = ctx;
+    struct group_wait *w = ctx;
     struct blocked *b = w->b;
-    struct outcome ids;
+    struct parsed_reply ids;
     w->r = NULL;
-    if (outcome_next(&got, &ids)) {
+    if (reply_parse_next(&got, &ids)) {
         if (w->epoch != b->r->node->leader_epoch) { /* perhaps other streams' by now */
             stop_waiting(b);
-            ask_all(b);
+            send_awaits(b);
             return;
         }
         struct ids in = {b, w->group, reader_of(ids.bytes)};
-        await_items(b->r->command, &b->r->args, take_id, &in);
-        ask_word(b, w);
-        count(b);
-    } else if (got.status != OUTCOME_DONE) { /* the map has changed, mostly */
-        look_at(b, b->r->node->now + AGAIN_AFTER);
-    } else if (b->scans) {
-        w->said = true;
-        w->has = got.type == OUTCOME_STRING;
-        if (w->has) buf_append_bytes(&w->key, got.bytes);
-        if (is_scanned(b)) end_scan(b);
+        blocking_items(b->r->command, &b->r->args, resolve_stream_id, &in);
+        send_await(b, w);
+        count_as_blocked(b);
+    } else if (got.status != REPLY_STATUS_OK) { /* the map has changed, mostly */
+        set_timer(b, b->r->node->now + RETRY_DELAY_NS);
+    } else if (b->probing) {
+        w->replied = true;
+        w->ready = got.type == REPLY_TYPE_STRING;
+        if (w->ready) buf_append_bytes(&w->key, got.bytes);
+        if (all_probes_replied(b)) end_probe(b);
     } else {
-        b->told = true;
-        b->teller = w->group;
-        go_on(b, got.bytes);
+        b->woken = true;
+        b->woken_by_group = w->group;
+        retry_command(b, got.bytes);
     }
 }
 
@@ -405,36 +405,36 @@ static struct blocked *blocked_new(struct request *r)
 {
     struct blocked *b = mem_zalloc(sizeof *b);
     b->r = r;
-    b->alarm.ring = look;
+    b->timer.fire = on_timer;
     return b;
 }
 
 /* unsure: there may be something now. */
-static void wait_for_word(struct request *r, uint64_t until, bool unsure)
+static void start_waiting(struct request *r, uint64_t until, bool needs_probe)
 {
     if (!r->blocked) r->blocked = blocked_new(r);
-    r->blocked->unsure = unsure;
-    r->client->idles = true;
-    r->blocked->until = until;
+    r->blocked->needs_probe = needs_probe;
+    r->client->expects_to_block = true;
+    r->blocked->deadline = until;
     r->state = REQUEST_RUNNING;
     r->deadline = UINT64_MAX;
-    request_rests(r, true);
-    if (!r->client->barrier) r->client->barrier = r;
-    ask_all(r->blocked);
+    request_set_parked(r, true);
+    if (!r->client->pipeline_blocker) r->client->pipeline_blocker = r;
+    send_awaits(r->blocked);
 }
 
-static uint64_t end_of(const struct request *r, uint64_t ms)
+static uint64_t deadline_of(const struct request *r, uint64_t ms)
 {
-    return ms && ms < INT64_MAX / MS ? r->came + ms * MS : UINT64_MAX;
+    return ms && ms < INT64_MAX / MS ? r->arrived_at + ms * MS : UINT64_MAX;
 }
 
 /* While it waited a key became one of another type: to who waits that is as if it were not there.
  */
-static bool is_other(struct request *r)
+static bool wrongtype_to_nil(struct request *r)
 {
     const struct blocked *b = r->blocked;
     bool other =
-        b && b->told && may_narrow(r->command) && request_outcome(r).status == OUTCOME_WRONGTYPE;
+        b && b->woken && may_narrow(r->command) && request_outcome(r).status == REPLY_STATUS_WRONGTYPE;
     if (!other) return false;
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
@@ -442,68 +442,68 @@ static bool is_other(struct request *r)
 }
 
 /* Nothing was done, for reasons that pass: to its client it is as if nothing had been there. */
-static bool is_put_off(struct request *r)
+static bool transient_error_to_nil(struct request *r)
 {
-    if (!outcome_passes(request_outcome(r))) return false;
-    r->given_up = false;
+    if (!reply_is_retryable(request_outcome(r))) return false;
+    r->gave_up = false;
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
     return true;
 }
 
-static void end_with(struct request *r, const char *error)
+static void set_error_reply(struct request *r, const char *error)
 {
     if (!error) return; /* the nil that it has */
     buf_clear(&r->reply);
     reply_error(&(struct reply){&r->reply, r->version}, error);
 }
 
-static void count_item(void *ctx, const struct await_item *item)
+static void count_item(void *ctx, const struct blocking_item *item)
 {
     (void)item;
     ++*(uint32_t *)ctx;
 }
 
 /* It has an answer. If it was told, somebody else may have been meant for what it did not take. */
-static void heed(struct blocked *b, bool nil)
+static void pass_unused_wakeup(struct blocked *b, bool nil)
 {
     struct request *r = b->r;
     uint32_t keys = 0;
-    await_items(r->command, &r->args, count_item, &keys);
-    if (b->told && !nil && (keys > 1 || request_outcome(r).status != OUTCOME_DONE))
-        pass(r, b->teller);
-    b->told = false;
+    blocking_items(r->command, &r->args, count_item, &keys);
+    if (b->woken && !nil && (keys > 1 || request_outcome(r).status != REPLY_STATUS_OK))
+        pass_wakeup(r, b->woken_by_group);
+    b->woken = false;
 }
 
-bool block_begins(struct request *r)
+bool blocked_on_reply(struct request *r)
 {
     struct blocked *b = r->blocked;
     struct client *c = r->client;
     uint64_t ms, now = r->node->now;
-    bool whole = !b || !b->narrow; /* else nil says nothing of its other keys */
+    bool all_keys = !b || !b->narrowed_args; /* else nil says nothing of its other keys */
     if (b) widen(b);
-    if (!may_wait(r, &ms) || (b && b->over)) return false;
+    if (!may_wait(r, &ms) || (b && b->finished)) return false;
     if (r->unknown) return false; /* it may have taken something */
-    if (is_put_off(r)) {
-        whole = false;
+    if (transient_error_to_nil(r)) {
+        all_keys = false;
     } else {
-        bool nil = is_other(r) || request_outcome(r).type == OUTCOME_NIL;
-        if (b) heed(b, nil);
-        if (!nil && !b) c->idles = false;
+        bool nil = wrongtype_to_nil(r) || request_outcome(r).type == REPLY_TYPE_NIL;
+        if (b) pass_unused_wakeup(b, nil);
+        if (!nil && !b) c->expects_to_block = false;
         if (!nil) return false;
     }
-    if (block_is_abandoned(r)) {
-        close_instead(r);
+    if (blocked_is_abandoned(r)) {
+        close_without_reply(r);
         return false;
     }
-    if (b && b->ends) {
-        end_with(r, b->error);
+    if (b && b->unblock_pending) {
+        set_error_reply(r, b->unblock_error);
         return false;
     }
-    uint64_t until = end_of(r, ms);
-    bool unsure = !whole && now < r->came + REQUEST_DEADLINE;
-    if (now >= until && !unsure) return false;
-    wait_for_word(r, until, unsure);
+    uint64_t until = deadline_of(r, ms);
+    bool needs_probe = !all_keys && now < r->arrived_at + REQUEST_DEADLINE;
+    if (now >= until && !needs_probe) return false;
+    start_waiting(r, until, needs_probe);
     return true;
 }
 
@@ -522,7 +522,7 @@ static enum view_result no_range(void *ctx, struct bytes lo, struct bytes hi, bo
 
 /* What it says where there is nothing: nil, unless its arguments are wrong; or that there is no
  * such group, which the leaders know better. */
-static bool says_nil(struct node *n, const struct command *cmd, const struct cmd_args *a,
+static bool replies_nil_when_empty(struct node *n, const struct command *cmd, const struct cmd_args *a,
                      uint8_t version, struct buf *out)
 {
     static const struct view_source nothing = {.get = no_key, .range = no_range};
@@ -530,83 +530,83 @@ static bool says_nil(struct node *n, const struct command *cmd, const struct cmd
     view_begin(&n->view, &nothing, 0, 0, 1, 0, SLOT_COUNT);
     n->view.containment = n->config.containment;
     command_run(cmd, &n->view, a, &reply);
-    if (cmd->awaits == 'g' && await_news(a) &&
-        outcome_of(buf_bytes(out)).status == OUTCOME_NOGROUP) {
+    if (cmd->blocks_on == 'g' && blocking_reads_only_new(a) &&
+        reply_parse(buf_bytes(out)).status == REPLY_STATUS_NOGROUP) {
         buf_clear(out);
         reply_nil_array(&reply);
     }
-    return outcome_of(buf_bytes(out)).type == OUTCOME_NIL;
+    return reply_parse(buf_bytes(out)).type == REPLY_TYPE_NIL;
 }
 
-bool block_first(struct client *c, const struct command *cmd, const struct cmd_args *a)
+bool blocked_wait_first(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     uint64_t ms;
     struct buf nil = {0};
     bool waits =
-        !c->session && await_time(cmd, a, &ms) && says_nil(c->node, cmd, a, c->version, &nil);
+        !c->session && blocking_timeout(cmd, a, &ms) && replies_nil_when_empty(c->node, cmd, a, c->version, &nil);
     if (waits) {
-        struct request *r = request_parent(c, cmd, a);
+        struct request *r = request_new_parent(c, cmd, a);
         buf_append_bytes(&r->reply, buf_bytes(&nil));
         r->blocked = blocked_new(r);
-        r->blocked->first = true;
-        wait_for_word(r, end_of(r, ms), true);
+        r->blocked->first_try = true;
+        start_waiting(r, deadline_of(r, ms), true);
     }
     buf_deinit(&nil);
     return waits;
 }
 
-bool block_waits(const struct request *r)
+bool blocked_is_waiting(const struct request *r)
 {
-    return r && r->blocked && r->blocked->words > 0;
+    return r && r->blocked && r->blocked->wait_count > 0;
 }
 
-bool block_end(struct client *c, const char *error)
+bool blocked_unblock(struct client *c, const char *error)
 {
-    struct request *r = c->barrier;
+    struct request *r = c->pipeline_blocker;
     struct blocked *b = r ? r->blocked : NULL;
-    if (!b || b->over) return false;
-    if (b->words) {
-        end_with(r, error);
-        end(b);
+    if (!b || b->finished) return false;
+    if (b->wait_count) {
+        set_error_reply(r, error);
+        finish(b);
     } else {
-        b->ends = true;
-        b->error = error;
+        b->unblock_pending = true;
+        b->unblock_error = error;
     }
     return true;
 }
 
-void block_client_ended(struct client *c)
+void blocked_client_ended(struct client *c)
 {
-    struct request *r = c->barrier;
+    struct request *r = c->pipeline_blocker;
     uint64_t ms;
     if (!r || !may_wait(r, &ms)) return;
     if (!r->blocked) r->blocked = blocked_new(r);
     cancel_if_ended(r->blocked);
 }
 
-static void look(struct alarm *a)
+static void on_timer(struct timer *a)
 {
-    struct blocked *b = LIST_OF(a, struct blocked, alarm);
-    if (!b->words) { /* cancel_if_ended: the command itself is under way */
+    struct blocked *b = LIST_OF(a, struct blocked, timer);
+    if (!b->wait_count) { /* cancel_if_ended: the command itself is under way */
         if (b->r->state == REQUEST_FORWARDED && !MUTANT(MUTANT_BLOCK_AT_LEADER))
-            room_call_off(b->r, false);
-    } else if (b->scans) {
-        end_scan(b);
-    } else if (b->r->node->now >= b->until || b->r->client->conn->ended) {
-        end(b);
+            credit_cancel(b->r, false);
+    } else if (b->probing) {
+        end_probe(b);
+    } else if (b->r->node->now >= b->deadline || b->r->client->conn->ended) {
+        finish(b);
     } else {
         stop_waiting(b);
-        ask_all(b);
+        send_awaits(b);
     }
 }
 
-void block_free(struct request *r)
+void blocked_free(struct request *r)
 {
     struct blocked *b = r->blocked;
     widen(b);
     stop_waiting(b);
-    if (b->told) pass(r, b->teller);
+    if (b->woken) pass_wakeup(r, b->woken_by_group);
     r->blocked = NULL;
-    mem_free(b->id);
+    mem_free(b->stream_ids);
     mem_free(b);
 }

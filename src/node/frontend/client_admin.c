@@ -2,12 +2,12 @@
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
 
-static void local_client_id(struct local *l)
+static void local_client_id(struct local_context *l)
 {
     reply_i64(l->out, (int64_t)l->c->id);
 }
 
-static void local_client_getname(struct local *l)
+static void local_client_getname(struct local_context *l)
 {
     if (l->c->name[0])
         reply_bulk_str(l->out, l->c->name);
@@ -15,22 +15,22 @@ static void local_client_getname(struct local *l)
         reply_nil(l->out);
 }
 
-static void local_client_setname(struct local *l)
+static void local_client_setname(struct local_context *l)
 {
     struct bytes name = l->a->v[2];
     if (name.size >= sizeof l->c->name) {
         reply_errorf(l->out, "ERR client names are at most %zu bytes long", sizeof l->c->name - 1);
-    } else if (!word_is_plain(name)) {
+    } else if (!name_is_printable(name)) {
         reply_error(l->out,
                     "ERR Client names cannot contain spaces, newlines or special characters.");
     } else {
-        copy_word(l->c->name, sizeof l->c->name, name);
+        copy_to_string(l->c->name, sizeof l->c->name, name);
         reply_ok(l->out);
     }
 }
 
 /* CLIENT PAUSE ms [WRITE|ALL]: of this node's clients. */
-static void local_client_pause(struct local *l)
+static void local_client_pause(struct local_context *l)
 {
     struct node *n = l->n;
     int64_t ms;
@@ -43,15 +43,15 @@ static void local_client_pause(struct local *l)
         reply_error(l->out, ERR_SYNTAX);
     } else {
         uint64_t until = n->now + (uint64_t)ms * MS;
-        bool on = n->now < n->hold_until;
-        n->holds_all = !writes || (on && n->holds_all);
-        if (!on || until > n->hold_until) n->hold_until = until;
+        bool on = n->now < n->pause_until;
+        n->pause_all = !writes || (on && n->pause_all);
+        if (!on || until > n->pause_until) n->pause_until = until;
         reply_ok(l->out);
     }
 }
 
 /* CLIENT UNBLOCK id [TIMEOUT|ERROR] */
-static void local_client_unblock(struct local *l)
+static void local_client_unblock(struct local_context *l)
 {
     int64_t id;
     bool error = arg_is(l, 3, "error");
@@ -62,17 +62,17 @@ static void local_client_unblock(struct local *l)
     } else {
         struct client *c = client_by_id(l->n, (uint64_t)id);
         const char *text = error ? "UNBLOCKED client unblocked via CLIENT UNBLOCK" : NULL;
-        reply_i64(l->out, c && block_end(c, text));
+        reply_i64(l->out, c && blocked_unblock(c, text));
     }
 }
 
-static void local_client_unpause(struct local *l)
+static void local_client_unpause(struct local_context *l)
 {
-    l->n->hold_until = 0;
+    l->n->pause_until = 0;
     reply_ok(l->out);
 }
 
-static void local_client_setinfo(struct local *l)
+static void local_client_setinfo(struct local_context *l)
 {
     struct bytes value = l->a->v[3];
     bool name = arg_is(l, 2, "lib-name"), version = arg_is(l, 2, "lib-ver");
@@ -80,56 +80,56 @@ static void local_client_setinfo(struct local *l)
         reply_errorf(l->out, "ERR Unrecognized option '%.*s'",
                      (int)(l->a->v[2].size < 64 ? l->a->v[2].size : 64),
                      (const char *)l->a->v[2].data);
-    } else if (!word_is_plain(value) ||
+    } else if (!name_is_printable(value) ||
                value.size >= (name ? sizeof l->c->lib_name : sizeof l->c->lib_version)) {
         reply_errorf(l->out, "ERR %s cannot contain spaces, newlines or special characters.",
                      name ? "lib-name" : "lib-ver");
     } else {
         if (name)
-            copy_word(l->c->lib_name, sizeof l->c->lib_name, value);
+            copy_to_string(l->c->lib_name, sizeof l->c->lib_name, value);
         else
-            copy_word(l->c->lib_version, sizeof l->c->lib_version, value);
+            copy_to_string(l->c->lib_version, sizeof l->c->lib_version, value);
         reply_ok(l->out);
     }
 }
 
-static void local_client_info(struct local *l)
+static void local_client_info(struct local_context *l)
 {
     struct buf text = {0};
-    client_line(l->c, &text);
+    client_put_info(l->c, &text);
     reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
 
-static int shown(struct bytes word)
+static int shown_size(struct bytes word)
 {
     return (int)(word.size < 64 ? word.size : 64);
 }
 
 enum { TYPE_NORMAL = 1, TYPE_PUBSUB = 2 };
 
-static bool is_spared(const struct client *c, unsigned spared)
+static bool is_excluded(const struct client *c, unsigned excluded_types)
 {
-    return spared & (c->listener ? TYPE_PUBSUB : TYPE_NORMAL);
+    return excluded_types & (c->subscriber ? TYPE_PUBSUB : TYPE_NORMAL);
 }
 
 /* TYPE: all others are spared. False: answered. */
-static bool type_parse(struct local *l, struct bytes word, unsigned *spared)
+static bool type_parse(struct local_context *l, struct bytes word, unsigned *excluded_types)
 {
     static const char *const types[] = {"normal", "pubsub", "master", "replica", "slave"};
     for (size_t i = 0; i < sizeof types / sizeof *types; i++) {
         if (!bytes_equal_nocase(word, types[i])) continue;
-        *spared |= ~(1u << i);
+        *excluded_types |= ~(1u << i);
         return true;
     }
-    reply_errorf(l->out, "ERR Unknown client type '%.*s'", shown(word), (const char *)word.data);
+    reply_errorf(l->out, "ERR Unknown client type '%.*s'", shown_size(word), (const char *)word.data);
     return false;
 }
 
 #define LIST_IDS_MAX (4u << 20) /* bytes of the reply: a request may repeat an id a million times  \
                                  */
 
-static bool list_ids(struct local *l, struct buf *text)
+static bool list_ids(struct local_context *l, struct buf *text)
 {
     for (uint32_t i = 3; i < l->a->count; i++) {
         int64_t id;
@@ -138,7 +138,7 @@ static bool list_ids(struct local *l, struct buf *text)
             return false;
         }
         struct client *c = client_by_id(l->n, (uint64_t)id);
-        if (c) client_line(c, text);
+        if (c) client_put_info(c, text);
         if (text->size > LIST_IDS_MAX) {
             reply_errorf(l->out, "ERR the reply would be larger than %u MiB; name fewer clients",
                          LIST_IDS_MAX >> 20);
@@ -149,46 +149,46 @@ static bool list_ids(struct local *l, struct buf *text)
 }
 
 /* CLIENT LIST [TYPE type] [ID id ...]: one of them */
-static void local_client_list(struct local *l)
+static void local_client_list(struct local_context *l)
 {
     struct buf text = {0};
-    unsigned spared = 0;
+    unsigned excluded_types = 0;
     bool all = l->a->count == 2, typed = l->a->count == 4 && arg_is(l, 2, "type");
     if (l->a->count > 3 && arg_is(l, 2, "id")) {
         if (list_ids(l, &text)) reply_verbatim(l->out, buf_bytes(&text));
     } else if (!all && !typed) {
         reply_error(l->out, ERR_SYNTAX);
-    } else if (all || type_parse(l, l->a->v[3], &spared)) {
+    } else if (all || type_parse(l, l->a->v[3], &excluded_types)) {
         const struct list *clients = &l->n->clients;
         for (struct list *at = clients->next; at != clients; at = at->next)
-            if (!is_spared(LIST_OF(at, struct client, link), spared))
-                client_line(LIST_OF(at, struct client, link), &text);
+            if (!is_excluded(LIST_OF(at, struct client, link), excluded_types))
+                client_put_info(LIST_OF(at, struct client, link), &text);
         reply_verbatim(l->out, buf_bytes(&text));
     }
     buf_deinit(&text);
 }
 
-struct kill {                 /* whom: all that is said is true of them */
+struct kill_filter {                 /* whom: all that is said is true of them */
     int64_t id;               /* 0: any */
     struct bytes addr, laddr; /* data NULL: any */
     const struct user *user;  /* NULL: any */
-    unsigned spared;
+    unsigned excluded_types;
     bool skip_me;
 };
 
 /* False: answered. */
-static bool kill_option(struct local *l, uint32_t i, struct kill *k)
+static bool kill_option(struct local_context *l, uint32_t i, struct kill_filter *k)
 {
     struct bytes value = l->a->v[i + 1];
     if (arg_is(l, i, "id")) {
         if (bytes_to_i64(value, &k->id) && k->id > 0) return true;
         reply_error(l->out, "ERR client-id should be greater than 0");
     } else if (arg_is(l, i, "type")) {
-        return type_parse(l, value, &k->spared);
+        return type_parse(l, value, &k->excluded_types);
     } else if (arg_is(l, i, "user")) {
         k->user = users_find(l->n->access.users, value);
         if (k->user) return true;
-        reply_errorf(l->out, "ERR No such user '%.*s'", shown(value), (const char *)value.data);
+        reply_errorf(l->out, "ERR No such user '%.*s'", shown_size(value), (const char *)value.data);
     } else if (arg_is(l, i, "skipme") && (arg_is(l, i + 1, "yes") || arg_is(l, i + 1, "no"))) {
         k->skip_me = arg_is(l, i + 1, "yes");
         return true;
@@ -204,9 +204,9 @@ static bool kill_option(struct local *l, uint32_t i, struct kill *k)
     return false;
 }
 
-static bool kill_parse(struct local *l, struct kill *k)
+static bool kill_parse(struct local_context *l, struct kill_filter *k)
 {
-    *k = (struct kill){.skip_me = l->a->count > 3};
+    *k = (struct kill_filter){.skip_me = l->a->count > 3};
     if (l->a->count == 3) k->addr = l->a->v[2]; /* the old form */
     if (l->a->count > 3 && l->a->count % 2) {
         reply_error(l->out, ERR_SYNTAX);
@@ -217,18 +217,18 @@ static bool kill_parse(struct local *l, struct kill *k)
     return true;
 }
 
-static bool kill_matches(const struct local *l, const struct kill *k, const struct client *c)
+static bool kill_matches(const struct local_context *l, const struct kill_filter *k, const struct client *c)
 {
-    if (is_spared(c, k->spared) || (k->skip_me && c == l->c) || (k->id && c->id != (uint64_t)k->id))
+    if (is_excluded(c, k->excluded_types) || (k->skip_me && c == l->c) || (k->id && c->id != (uint64_t)k->id))
         return false;
     return (!k->user || k->user == c->user) &&
            (!k->addr.data || bytes_equal(k->addr, bytes_str(c->conn->peer))) &&
            (!k->laddr.data || bytes_equal(k->laddr, bytes_str(l->n->listen)));
 }
 
-static void local_client_kill(struct local *l)
+static void local_client_kill(struct local_context *l)
 {
-    struct kill k;
+    struct kill_filter k;
     int64_t killed = 0;
     struct list *next;
     if (!kill_parse(l, &k)) return;
@@ -241,7 +241,7 @@ static void local_client_kill(struct local *l)
             c->closing = true;
             continue;
         }
-        client_hang_up(c, false);
+        client_disconnect(c, false);
     }
     if (l->a->count > 3)
         reply_i64(l->out, killed);
@@ -251,7 +251,7 @@ static void local_client_kill(struct local *l)
         reply_error(l->out, "ERR No such client");
 }
 
-static void on_off(struct local *l, bool *flag)
+static void on_off(struct local_context *l, bool *flag)
 {
     if (!arg_is(l, 2, "on") && !arg_is(l, 2, "off")) {
         reply_error(l->out, ERR_SYNTAX);
@@ -261,17 +261,17 @@ static void on_off(struct local *l, bool *flag)
     reply_ok(l->out);
 }
 
-static void local_client_no_evict(struct local *l)
+static void local_client_no_evict(struct local_context *l)
 {
     on_off(l, &l->c->no_evict);
 }
 
-static void local_client_no_touch(struct local *l)
+static void local_client_no_touch(struct local_context *l)
 {
     on_off(l, &l->c->no_touch);
 }
 
-static void local_client_reply(struct local *l)
+static void local_client_reply(struct local_context *l)
 {
     struct client *c = l->c;
     if (arg_is(l, 2, "on")) {
@@ -286,7 +286,7 @@ static void local_client_reply(struct local *l)
     }
 }
 
-const struct local_row client_locals[] = {
+const struct local_handler client_handlers[] = {
     {"client|getname", local_client_getname},   {"client|id", local_client_id},
     {"client|info", local_client_info},         {"client|kill", local_client_kill},
     {"client|list", local_client_list},         {"client|no-evict", local_client_no_evict},

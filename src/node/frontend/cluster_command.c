@@ -9,13 +9,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-struct place {
+struct node_info {
     char id[41], host[64];
     int64_t port, bus;
     bool up;
 };
 
-static void place_split(const char *address, char *host, size_t size, int64_t *port)
+static void split_address(const char *address, char *host, size_t size, int64_t *port)
 {
     const char *colon = strrchr(address, ':');
     size_t count = colon ? (size_t)(colon - address) : strlen(address);
@@ -27,21 +27,21 @@ static void place_split(const char *address, char *host, size_t size, int64_t *p
 
 /* How node `id` is shown: a name of 40 hex digits, its client address, whether it was heard of
  * lately. */
-static struct place place_of(const struct client *c, uint16_t id)
+static struct node_info node_info_of(const struct client *c, uint16_t id)
 {
     struct node *n = c->node;
-    struct place p = {.up = true};
+    struct node_info p = {.up = true};
     char peer_host[64];
     struct address at = client_address_of(c, id);
     for (int i = 0; i < 40; i++)
         p.id[i] = "0123456789abcdef"[hash_mix(n->identity.cluster ^ (uint64_t)(id * 64 + i)) & 15];
-    place_split(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);
-    place_split(at.text, p.host, sizeof p.host, &p.port);
+    split_address(n->ring_node[id].peer, peer_host, sizeof peer_host, &p.bus);
+    split_address(at.text, p.host, sizeof p.host, &p.port);
     if (!at.text[0]) { /* never met: the usual distance between the two ports */
         memcpy(p.host, peer_host, sizeof p.host);
         p.port = p.bus - 10000;
     }
-    p.up = ring_node_heard(n, id);
+    p.up = node_is_reachable(n, id);
     return p;
 }
 
@@ -49,7 +49,7 @@ static struct place place_of(const struct client *c, uint16_t id)
 static bool is_shown(const struct node *n, uint16_t id)
 {
     bool witness = n->ring_node[id].witness && id != n->identity.node; /* nothing to ask it for */
-    return ring_shows(n, id) && n->ring_node[id].state != RING_NODE_GONE && !witness;
+    return node_is_member(n, id) && n->ring_node[id].state != RING_NODE_DEAD && !witness;
 }
 
 /* Runs of slots that are one group's, or one leading node's, in the order of slots: every slot is
@@ -74,55 +74,55 @@ static size_t ranges_of(struct node *n, bool by_node, uint16_t node, range_each 
     return count;
 }
 
-static void count_lost(void *ctx, struct group *g, int lo, int hi)
+static void count_leaderless(void *ctx, struct group *g, int lo, int hi)
 {
-    uint32_t *lost = ctx;
+    uint32_t *leaderless = ctx;
     if (availability_leader(g)) return;
-    lost[0]++;
-    lost[1] += (uint32_t)(hi - lo + 1);
+    leaderless[0]++;
+    leaderless[1] += (uint32_t)(hi - lo + 1);
 }
 
-uint32_t cluster_leaderless(struct node *n)
+uint32_t cluster_leaderless_groups(struct node *n)
 {
-    uint32_t lost[2] = {0};
-    (void)ranges_of(n, false, 0, count_lost, lost);
-    return lost[0];
+    uint32_t leaderless[2] = {0};
+    (void)ranges_of(n, false, 0, count_leaderless, leaderless);
+    return leaderless[0];
 }
 
-bool cluster_serves(struct node *n)
+bool cluster_has_any_leader(struct node *n)
 {
-    return cluster_leaderless(n) < ranges_of(n, false, 0, NULL, NULL);
+    return cluster_leaderless_groups(n) < ranges_of(n, false, 0, NULL, NULL);
 }
 
-static void cluster_info(struct local *l)
+static void cluster_info(struct local_context *l)
 {
     struct buf text = {0};
-    uint32_t lost[2] = {0}, nodes = 0, masters = 0; /* lost: groups, slots */
-    size_t groups = ranges_of(l->n, false, 0, count_lost, lost);
+    uint32_t leaderless[2] = {0}, nodes = 0, masters = 0; /* lost: groups, slots */
+    size_t groups = ranges_of(l->n, false, 0, count_leaderless, leaderless);
     int assigned = groups ? SLOT_COUNT : 0;
-    for (uint16_t i = 1; i <= l->n->node_max; i++) {
+    for (uint16_t i = 1; i <= l->n->node_id_max; i++) {
         nodes += is_shown(l->n, i);
         masters += is_shown(l->n, i) && ranges_of(l->n, true, i, NULL, NULL);
     }
     buf_printf(&text,
                "cluster_enabled:%d\r\ncluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_"
                "slots_ok:%u\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\n",
-               nodes > 1, lost[0] || !groups ? "fail" : "ok", assigned,
-               (uint32_t)assigned - lost[1], lost[1]);
+               nodes > 1, leaderless[0] || !groups ? "fail" : "ok", assigned,
+               (uint32_t)assigned - leaderless[1], leaderless[1]);
     buf_printf(
         &text,
         "cluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%llu\r\ncluster_my_"
         "epoch:%llu\r\ncluster_groups:%zu\r\ncluster_groups_without_leader:%u\r\n",
         nodes, masters,
-        (unsigned long long)(l->n->ring.epoch > l->n->node_max ? l->n->ring.epoch : l->n->node_max),
-        (unsigned long long)l->n->identity.node, groups, lost[0]);
+        (unsigned long long)(l->n->ring.epoch > l->n->node_id_max ? l->n->ring.epoch : l->n->node_id_max),
+        (unsigned long long)l->n->identity.node, groups, leaderless[0]);
     reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
 
-static void reply_place(const struct client *c, uint16_t id, struct reply *out)
+static void reply_node_info(const struct client *c, uint16_t id, struct reply *out)
 {
-    struct place p = place_of(c, id);
+    struct node_info p = node_info_of(c, id);
     reply_array(out, 4);
     reply_bulk_str(out, p.host);
     reply_i64(out, p.port);
@@ -135,7 +135,7 @@ static bool is_follower(const struct group *g, int m)
 {
     const struct paxos_member *it = &g->config.member[m];
     return it->node != group_master(g) && it->role == PAXOS_VOTER &&
-           ring_node_heard(g->node, it->node);
+           node_is_reachable(g->node, it->node);
 }
 
 /* One entry of CLUSTER SLOTS: the leader, and (`replicas`) who follows it. */
@@ -148,9 +148,9 @@ static void reply_range(const struct client *c, struct reply *out, struct group 
     reply_array(out, 3 + others);
     reply_i64(out, lo);
     reply_i64(out, hi);
-    reply_place(c, leader, out);
+    reply_node_info(c, leader, out);
     for (int m = 0; others && m < g->config.count; m++)
-        if (is_follower(g, m)) reply_place(c, g->config.member[m].node, out);
+        if (is_follower(g, m)) reply_node_info(c, g->config.member[m].node, out);
 }
 
 /* A node leads some groups and follows in others, but redis-py takes it for what it is in the first
@@ -180,11 +180,11 @@ static void slots_range(void *ctx, struct group *g, int lo, int hi)
     s->count++;
 }
 
-static void cluster_slots(struct local *l)
+static void cluster_slots(struct local_context *l)
 {
     struct slots s = {l->c, .out = {&s.text, l->out->version}};
     if (l->n->config.redirect) {
-        s.seen = mem_zalloc(l->n->node_max + 1U);
+        s.seen = mem_zalloc(l->n->node_id_max + 1U);
         s.leaders = true;
         ranges_of(l->n, false, 0, slots_range, &s);
         s.leaders = false;
@@ -208,7 +208,7 @@ static void range_text(void *ctx, struct group *g, int lo, int hi)
 static void cluster_node_line(const struct client *c, uint16_t id, struct buf *text)
 {
     struct node *n = c->node;
-    struct place p = place_of(c, id);
+    struct node_info p = node_info_of(c, id);
     buf_printf(text, "%s %s:%lld@%lld %smaster%s - 0 %lld %u %s", p.id, p.host, (long long)p.port,
                (long long)p.bus, id == n->identity.node ? "myself," : "", p.up ? "" : ",fail",
                (long long)n->wall_ms, id, p.up ? "connected" : "disconnected");
@@ -216,10 +216,10 @@ static void cluster_node_line(const struct client *c, uint16_t id, struct buf *t
     buf_append_bytes(text, BYTES("\n"));
 }
 
-static void cluster_nodes(struct local *l)
+static void cluster_nodes(struct local_context *l)
 {
     struct buf text = {0};
-    for (uint16_t id = 1; id <= l->n->node_max; id++)
+    for (uint16_t id = 1; id <= l->n->node_id_max; id++)
         if (is_shown(l->n, id)) cluster_node_line(l->c, id, &text);
     reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
@@ -234,7 +234,7 @@ static void range_pair(void *ctx, struct group *g, int lo, int hi)
 
 static void shard_node(const struct client *c, uint16_t id, bool master, struct reply *out)
 {
-    struct place p = place_of(c, id);
+    struct node_info p = node_info_of(c, id);
     reply_map(out, 7);
     reply_bulk_str(out, "id"), reply_bulk_str(out, p.id);
     reply_bulk_str(out, "port"), reply_i64(out, p.port);
@@ -245,12 +245,12 @@ static void shard_node(const struct client *c, uint16_t id, bool master, struct 
     reply_bulk_str(out, "health"), reply_bulk_str(out, p.up ? "online" : "fail");
 }
 
-static void cluster_shards(struct local *l)
+static void cluster_shards(struct local_context *l)
 {
     size_t count = 0;
-    for (uint16_t id = 1; id <= l->n->node_max; id++) count += is_shown(l->n, id);
+    for (uint16_t id = 1; id <= l->n->node_id_max; id++) count += is_shown(l->n, id);
     reply_array(l->out, count);
-    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+    for (uint16_t id = 1; id <= l->n->node_id_max; id++) {
         if (!is_shown(l->n, id)) continue;
         reply_map(l->out, 2);
         reply_bulk_str(l->out, "slots");
@@ -262,18 +262,18 @@ static void cluster_shards(struct local *l)
     }
 }
 
-static void cluster_links(struct local *l)
+static void cluster_links(struct local_context *l)
 {
     size_t count = 0;
-    for (uint16_t id = 1; id <= l->n->node_max; id++)
+    for (uint16_t id = 1; id <= l->n->node_id_max; id++)
         if (l->n->peers[id])
             count += (l->n->peers[id]->out != NULL) + (l->n->peers[id]->in != NULL);
     reply_array(l->out, count);
-    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+    for (uint16_t id = 1; id <= l->n->node_id_max; id++) {
         for (int to = 0; l->n->peers[id] && to < 2; to++) {
             struct io_conn *c = to ? l->n->peers[id]->out : l->n->peers[id]->in;
             if (!c) continue;
-            struct place p = place_of(l->c, id);
+            struct node_info p = node_info_of(l->c, id);
             reply_map(l->out, 6);
             reply_bulk_str(l->out, "direction"), reply_bulk_str(l->out, to ? "to" : "from");
             reply_bulk_str(l->out, "node"), reply_bulk_str(l->out, p.id);
@@ -290,8 +290,8 @@ static void cluster_links(struct local *l)
 static uint16_t node_named(const struct client *c, struct bytes name, struct reply *out)
 {
     struct node *n = c->node;
-    for (uint16_t id = 1; id <= n->node_max; id++)
-        if (is_shown(n, id) && bytes_equal(name, bytes_str(place_of(c, id).id))) return id;
+    for (uint16_t id = 1; id <= n->node_id_max; id++)
+        if (is_shown(n, id) && bytes_equal(name, bytes_str(node_info_of(c, id).id))) return id;
     reply_errorf(out, "ERR Unknown node %.*s", (int)(name.size < 64 ? name.size : 64),
                  (const char *)name.data);
     return 0;
@@ -309,16 +309,16 @@ static bool follows(struct node *n, uint16_t id, uint16_t master)
     return false;
 }
 
-static void cluster_replicas(struct local *l)
+static void cluster_replicas(struct local_context *l)
 {
     struct buf text = {0};
     size_t count = 0;
     uint16_t master = node_named(l->c, l->a->v[2], l->out);
     if (!master) return;
-    for (uint16_t id = 1; id <= l->n->node_max; id++)
+    for (uint16_t id = 1; id <= l->n->node_id_max; id++)
         count += is_shown(l->n, id) && follows(l->n, id, master);
     reply_array(l->out, count);
-    for (uint16_t id = 1; id <= l->n->node_max; id++) {
+    for (uint16_t id = 1; id <= l->n->node_id_max; id++) {
         if (!is_shown(l->n, id) || !follows(l->n, id, master)) continue;
         buf_clear(&text);
         cluster_node_line(l->c, id, &text);
@@ -327,10 +327,10 @@ static void cluster_replicas(struct local *l)
     buf_deinit(&text);
 }
 
-static void cluster_failures(struct local *l)
+static void cluster_failures(struct local_context *l)
 {
     uint16_t id = node_named(l->c, l->a->v[2], l->out);
-    if (id) reply_i64(l->out, !ring_node_heard(l->n, id));
+    if (id) reply_i64(l->out, !node_is_reachable(l->n, id));
 }
 
 /* ---- what changes a Redis Cluster ---- */
@@ -339,41 +339,41 @@ static void cluster_failures(struct local *l)
     "slots belong to groups; `synod group split` cuts one in two, `synod group move` moves a "     \
     "replica of one"
 
-static void cluster_refused(struct local *l)
+static void cluster_unsupported(struct local_context *l)
 {
-    reply_errorf(l->out, "ERR %s", l->row->text);
+    reply_errorf(l->out, "ERR %s", l->handler->text);
 }
 
 /* what: the argument that names the node; 0: this one. */
-static void cluster_leave(struct local *l)
+static void cluster_forget_unsupported(struct local_context *l)
 {
     uint16_t id =
-        l->row->what ? node_named(l->c, l->a->v[l->row->what], l->out) : l->n->identity.node;
-    if (!id && l->row->what) return;
+        l->handler->variant ? node_named(l->c, l->a->v[l->handler->variant], l->out) : l->n->identity.node;
+    if (!id && l->handler->variant) return;
     reply_errorf(l->out,
                  "ERR a node leaves in two steps: `synod node drain %u`, and once it is empty "
                  "`synod node remove %u`",
                  id, id);
 }
 
-static void cluster_myid(struct local *l)
+static void cluster_myid(struct local_context *l)
 {
-    reply_bulk_str(l->out, place_of(l->c, l->n->identity.node).id);
+    reply_bulk_str(l->out, node_info_of(l->c, l->n->identity.node).id);
 }
 
-static void cluster_keyslot(struct local *l)
+static void cluster_keyslot(struct local_context *l)
 {
     reply_i64(l->out, slot_of(l->a->v[2]));
 }
 
-static void cluster_epoch(struct local *l)
+static void cluster_epoch(struct local_context *l)
 {
     char epoch[32];
     snprintf(epoch, sizeof epoch, "STILL %llu", (unsigned long long)l->n->ring.epoch);
     reply_simple(l->out, epoch);
 }
 
-const struct local_row cluster_locals[] = {
+const struct local_handler cluster_handlers[] = {
     {"cluster|info", cluster_info},
     {"cluster|slots", cluster_slots},
     {"cluster|shards", cluster_shards},
@@ -386,23 +386,23 @@ const struct local_row cluster_locals[] = {
     {"cluster|myshardid", cluster_myid},
     {"cluster|keyslot", cluster_keyslot},
     {"cluster|bumpepoch", cluster_epoch},
-    {"cluster|reset", cluster_leave},
-    {"cluster|forget", cluster_leave, 2},
-    {"cluster|addslots", cluster_refused, .text = TEXT_SLOTS},
-    {"cluster|addslotsrange", cluster_refused, .text = TEXT_SLOTS},
-    {"cluster|delslots", cluster_refused, .text = TEXT_SLOTS},
-    {"cluster|delslotsrange", cluster_refused, .text = TEXT_SLOTS},
-    {"cluster|setslot", cluster_refused, .text = TEXT_SLOTS},
-    {"cluster|flushslots", cluster_refused, .text = TEXT_SLOTS},
-    {"cluster|failover", cluster_refused,
+    {"cluster|reset", cluster_forget_unsupported},
+    {"cluster|forget", cluster_forget_unsupported, 2},
+    {"cluster|addslots", cluster_unsupported, .text = TEXT_SLOTS},
+    {"cluster|addslotsrange", cluster_unsupported, .text = TEXT_SLOTS},
+    {"cluster|delslots", cluster_unsupported, .text = TEXT_SLOTS},
+    {"cluster|delslotsrange", cluster_unsupported, .text = TEXT_SLOTS},
+    {"cluster|setslot", cluster_unsupported, .text = TEXT_SLOTS},
+    {"cluster|flushslots", cluster_unsupported, .text = TEXT_SLOTS},
+    {"cluster|failover", cluster_unsupported,
      .text = "groups fail over by themselves; `synod group transfer GROUP NODE` hands the "
              "leadership of one over"},
-    {"cluster|meet", cluster_refused,
+    {"cluster|meet", cluster_unsupported,
      .text = "a node joins by itself: start it with `synod server --data DIR --join HOST:PORT`, "
              "the peer address of any node"},
-    {"cluster|replicate", cluster_refused,
+    {"cluster|replicate", cluster_unsupported,
      .text = "replicas are placed by themselves; `synod group move GROUP FROM TO` moves one"},
-    {"cluster|set-config-epoch", cluster_refused,
+    {"cluster|set-config-epoch", cluster_unsupported,
      .text = "the epoch is the cluster map's, and grows with each change by itself"},
     {0},
 };

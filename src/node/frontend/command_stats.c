@@ -9,21 +9,21 @@
 
 /* ---- by command ---- */
 
-static struct command_usage *usage_of(struct node *n, const struct command *c)
+static struct command_stat *stats_of(struct node *n, const struct command *c)
 {
-    if (!n->usage.command) n->usage.command = mem_zalloc(command_rows() * sizeof *n->usage.command);
-    return &n->usage.command[command_index(c)];
+    if (!n->command_stats.command) n->command_stats.command = mem_zalloc(command_rows() * sizeof *n->command_stats.command);
+    return &n->command_stats.command[command_index(c)];
 }
 
 /* The first word of an error. */
-static void note_error(struct usage *u, struct bytes error)
+static void count_error(struct command_stats *u, struct bytes error)
 {
     size_t size = 0;
     u->errors++;
     while (size < error.size && size < sizeof u->error[0].name - 1 && error.data[size] > ' ')
         size++;
-    for (int i = 0; i < USAGE_ERRORS; i++) {
-        struct error_usage *e = &u->error[i];
+    for (int i = 0; i < COMMAND_STATS_ERRORS_MAX; i++) {
+        struct error_stat *e = &u->error[i];
         if (!e->count) memcpy(e->name, error.data, size);
         if (strncmp(e->name, (const char *)error.data, size) != 0 || e->name[size]) continue;
         e->count++;
@@ -33,39 +33,39 @@ static void note_error(struct usage *u, struct bytes error)
 
 /* ---- SLOWLOG ---- */
 
-static void slow_note(struct client *c, int64_t micros)
+static void slowlog_add(struct client *c, int64_t micros)
 {
     struct node *n = c->node;
     if (n->slow_micros < 0 || micros < n->slow_micros || !n->slow_max) return;
     struct slow_entry *e = &n->slow[n->slow_count++ % SLOW_ENTRIES];
-    buf_deinit(&e->said);
+    buf_deinit(&e->args);
     *e = (struct slow_entry){.id = n->slow_id++, .at_ms = n->wall_ms, .micros = micros};
-    client_put_words(c, &e->said);
+    client_put_slowlog_args(c, &e->args);
     snprintf(e->client, sizeof e->client, "%s", c->conn->peer);
     memcpy(e->client_name, c->name, sizeof e->client_name);
 }
 
-uint64_t usage_slow_entries(const struct node *n)
+uint64_t slowlog_length(const struct node *n)
 {
     return n->slow_count < n->slow_max ? n->slow_count : n->slow_max;
 }
 
-void usage_slow(struct node *n, int64_t want, struct reply *out)
+void slowlog_reply(struct node *n, int64_t want, struct reply *out)
 {
-    uint64_t have = usage_slow_entries(n);
+    uint64_t have = slowlog_length(n);
     if (want >= 0 && (uint64_t)want < have) have = (uint64_t)want;
     reply_array(out, have);
     for (uint64_t i = 0; i < have; i++) {
         const struct slow_entry *e = &n->slow[(n->slow_count - 1 - i) % SLOW_ENTRIES];
-        struct reader r = reader_of(buf_bytes(&e->said));
+        struct reader r = reader_of(buf_bytes(&e->args));
         size_t words = 0;
-        for (; reader_left(&r); words++) (void)reader_blob(&r);
+        for (; reader_remaining(&r); words++) (void)reader_blob(&r);
         reply_array(out, 6);
         reply_i64(out, (int64_t)e->id);
         reply_i64(out, e->at_ms / 1000);
         reply_i64(out, e->micros);
         reply_array(out, words);
-        for (r = reader_of(buf_bytes(&e->said)); reader_left(&r);) reply_bulk(out, reader_blob(&r));
+        for (r = reader_of(buf_bytes(&e->args)); reader_remaining(&r);) reply_bulk(out, reader_blob(&r));
         reply_bulk_str(out, e->client);
         reply_bulk_str(out, e->client_name);
     }
@@ -73,74 +73,74 @@ void usage_slow(struct node *n, int64_t want, struct reply *out)
 
 /* ---- an answer leaves ---- */
 
-void usage_note(struct client *c, const struct answer *a, struct bytes reply)
+void command_stats_record(struct client *c, const struct queued_reply *a, struct bytes reply)
 {
     struct node *n = c->node;
     uint64_t micros = n->now > a->began ? (n->now - a->began) / 1000 : 0;
-    struct command_usage *u = a->command ? usage_of(n, a->command) : NULL;
+    struct command_stat *u = a->command ? stats_of(n, a->command) : NULL;
     n->stats.net_out += reply.size;
-    bool error = outcome_fails(reply);
-    if (error) note_error(&n->usage, outcome_of(reply).bytes);
+    bool error = reply_is_error(reply);
+    if (error) count_error(&n->command_stats, reply_parse(reply).bytes);
     if (u) {
-        spans_add(&u->took, micros);
+        latency_histogram_add(&u->latency, micros);
         u->failed += error;
     }
-    if (a->command) slow_note(c, (int64_t)micros);
+    if (a->command) slowlog_add(c, (int64_t)micros);
 }
 
-void usage_clear(struct node *n)
+void command_stats_reset(struct node *n)
 {
-    mem_free(n->usage.command);
-    n->usage = (struct usage){0};
+    mem_free(n->command_stats.command);
+    n->command_stats = (struct command_stats){0};
 }
 
-void usage_deinit(struct node *n)
+void command_stats_deinit(struct node *n)
 {
-    usage_clear(n);
-    for (int i = 0; i < SLOW_ENTRIES; i++) buf_deinit(&n->slow[i].said);
+    command_stats_reset(n);
+    for (int i = 0; i < SLOW_ENTRIES; i++) buf_deinit(&n->slow[i].args);
 }
 
 /* ---- to be read ---- */
 
-typedef void usage_each(const struct command *c, const struct command_usage *u, void *ctx);
+typedef void stats_each(const struct command *c, const struct command_stat *u, void *ctx);
 
-static void each_used(struct node *n, usage_each *each, void *ctx)
+static void each_used(struct node *n, stats_each *each, void *ctx)
 {
-    const struct command_usage *u = n->usage.command;
-    for (size_t t = 0; t < COMMAND_ROWS && u; t++) {
+    const struct command_stat *u = n->command_stats.command;
+    for (size_t t = 0; t < COMMAND_TABLE_COUNT && u; t++) {
         size_t count = *command_table[t].count;
         for (size_t i = 0; i < count; i++, u++)
-            if (u->took.count) each(&command_table[t].row[i], u, ctx);
+            if (u->latency.count) each(&command_table[t].row[i], u, ctx);
     }
 }
 
-static void put_stats(const struct command *c, const struct command_usage *u, void *ctx)
+static void put_stats(const struct command *c, const struct command_stat *u, void *ctx)
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
     buf_printf(ctx,
                "cmdstat_%s:calls=%llu,usec=%llu,usec_per_call=%.2f,rejected_calls=0,failed_calls="
                "%llu\r\n",
-               name, (unsigned long long)u->took.count, (unsigned long long)u->took.micros,
-               (double)u->took.micros / (double)u->took.count, (unsigned long long)u->failed);
+               name, (unsigned long long)u->latency.count, (unsigned long long)u->latency.sum_us,
+               (double)u->latency.sum_us / (double)u->latency.count, (unsigned long long)u->failed);
 }
 
-void usage_put_commands(struct node *n, struct buf *out)
+void command_stats_put_commands(struct node *n, struct buf *out)
 {
     each_used(n, put_stats, out);
 }
 
 /* The upper end of the bucket that has it. */
-static uint64_t percentile(const struct command_usage *u, uint64_t per_mille)
+static uint64_t percentile(const struct command_stat *u, uint64_t per_mille)
 {
     uint64_t seen = 0;
     unsigned b = 0;
-    for (; b < SPANS_BUCKETS - 1; b++)
-        if ((seen += u->took.bucket[b]) * 1000 >= u->took.count * per_mille) break;
+    for (; b < LATENCY_BUCKETS - 1; b++)
+        if ((seen += u->latency.bucket[b]) * 1000 >= u->latency.count * per_mille) break;
     return 1ull << b;
 }
 
-static void put_latency(const struct command *c, const struct command_usage *u, void *ctx)
+static void put_latency(const struct command *c, const struct command_stat *u, void *ctx)
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
@@ -149,16 +149,16 @@ static void put_latency(const struct command *c, const struct command_usage *u, 
                (unsigned long long)percentile(u, 999));
 }
 
-void usage_put_latencies(struct node *n, struct buf *out)
+void command_stats_put_latencies(struct node *n, struct buf *out)
 {
     each_used(n, put_latency, out);
 }
 
-void usage_put_errors(struct node *n, struct buf *out)
+void command_stats_put_errors(struct node *n, struct buf *out)
 {
-    for (int i = 0; i < USAGE_ERRORS && n->usage.error[i].count; i++)
-        buf_printf(out, "errorstat_%s:count=%llu\r\n", n->usage.error[i].name,
-                   (unsigned long long)n->usage.error[i].count);
+    for (int i = 0; i < COMMAND_STATS_ERRORS_MAX && n->command_stats.error[i].count; i++)
+        buf_printf(out, "errorstat_%s:count=%llu\r\n", n->command_stats.error[i].name,
+                   (unsigned long long)n->command_stats.error[i].count);
 }
 
 struct histograms {
@@ -176,7 +176,7 @@ static bool is_wanted(const struct cmd_args *a, const struct command *c, const c
     return a->count == 2;
 }
 
-static void put_histogram(const struct command *c, const struct command_usage *u, void *ctx)
+static void put_histogram(const struct command *c, const struct command_stat *u, void *ctx)
 {
     struct histograms *h = ctx;
     char name[COMMAND_NAME_MAX];
@@ -184,22 +184,22 @@ static void put_histogram(const struct command *c, const struct command_usage *u
     uint64_t seen = 0;
     command_full_name(c, name);
     if (!is_wanted(h->wanted, c, name)) return;
-    for (unsigned b = 0; b < SPANS_BUCKETS; b++) buckets += u->took.bucket[b] > 0;
+    for (unsigned b = 0; b < LATENCY_BUCKETS; b++) buckets += u->latency.bucket[b] > 0;
     h->count++;
     reply_bulk_str(&h->items, name);
     reply_map(&h->items, 2);
     reply_bulk_str(&h->items, "calls");
-    reply_i64(&h->items, (int64_t)u->took.count);
+    reply_i64(&h->items, (int64_t)u->latency.count);
     reply_bulk_str(&h->items, "histogram_usec");
     reply_map(&h->items, buckets);
-    for (unsigned b = 0; b < SPANS_BUCKETS; b++) {
-        if (!u->took.bucket[b]) continue;
+    for (unsigned b = 0; b < LATENCY_BUCKETS; b++) {
+        if (!u->latency.bucket[b]) continue;
         reply_i64(&h->items, (int64_t)(1ull << b));
-        reply_i64(&h->items, (int64_t)(seen += u->took.bucket[b]));
+        reply_i64(&h->items, (int64_t)(seen += u->latency.bucket[b]));
     }
 }
 
-void usage_histograms(struct node *n, const struct cmd_args *a, struct reply *out)
+void command_stats_reply_histograms(struct node *n, const struct cmd_args *a, struct reply *out)
 {
     struct buf items = {0};
     struct histograms h = {a, {&items, out->version}, 0};
@@ -211,26 +211,26 @@ void usage_histograms(struct node *n, const struct cmd_args *a, struct reply *ou
 
 /* ---- for Prometheus ---- */
 
-static void put_calls(const struct command *c, const struct command_usage *u, void *ctx)
+static void put_calls(const struct command *c, const struct command_stat *u, void *ctx)
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
     buf_printf(ctx, "redis_commands_total{cmd=\"%s\"} %llu\n", name,
-               (unsigned long long)u->took.count);
+               (unsigned long long)u->latency.count);
 }
 
-static void put_seconds(const struct command *c, const struct command_usage *u, void *ctx)
+static void put_seconds(const struct command *c, const struct command_stat *u, void *ctx)
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
     buf_printf(ctx, "redis_commands_duration_seconds_total{cmd=\"%s\"} %.6f\n", name,
-               (double)u->took.micros / 1e6);
+               (double)u->latency.sum_us / 1e6);
 }
 
 #define HISTOGRAM "synod_command_duration_seconds"
 
 /* From 2 to the power of `least` microseconds up to 8 s. */
-static void put_spans(const char *metric, const char *label, const struct spans *s, unsigned least,
+static void put_prometheus_histogram(const char *metric, const char *label, const struct latency_histogram *s, unsigned least,
                       struct buf *out)
 {
     unsigned long long seen = 0, all = s->count;
@@ -241,32 +241,32 @@ static void put_spans(const char *metric, const char *label, const struct spans 
                        (1u << b) / 1000000, (1u << b) % 1000000, seen);
     }
     buf_printf(out, "%s_bucket{%s,le=\"+Inf\"} %llu\n", metric, label, all);
-    buf_printf(out, "%s_sum{%s} %.6f\n", metric, label, (double)s->micros / 1e6);
+    buf_printf(out, "%s_sum{%s} %.6f\n", metric, label, (double)s->sum_us / 1e6);
     buf_printf(out, "%s_count{%s} %llu\n", metric, label, all);
 }
 
-static void put_buckets(const struct command *c, const struct command_usage *u, void *ctx)
+static void put_buckets(const struct command *c, const struct command_stat *u, void *ctx)
 {
     char name[COMMAND_NAME_MAX], label[COMMAND_NAME_MAX + 8];
     command_full_name(c, name);
     snprintf(label, sizeof label, "cmd=\"%s\"", name);
-    put_spans(HISTOGRAM, label, &u->took, 7, ctx);
+    put_prometheus_histogram(HISTOGRAM, label, &u->latency, 7, ctx);
 }
 
 static void put_stages(const struct node *n, struct buf *out)
 {
     const char *metric = "synod_stage_duration_seconds";
-    struct log_stats log;
-    log_stats(n->log, &log);
+    struct wal_stats log;
+    wal_stats(n->wal, &log);
     metrics_head(out, metric, "histogram",
                  "Stages of commands here; evaluate and peers by samples.");
-    put_spans(metric, "stage=\"queue\"", &n->usage.queue, 2, out);
-    put_spans(metric, "stage=\"evaluate\"", &n->usage.evaluate, 2, out);
-    put_spans(metric, "stage=\"disk\"", &log.took, 2, out);
-    put_spans(metric, "stage=\"peers\"", &n->usage.peers, 2, out);
+    put_prometheus_histogram(metric, "stage=\"queue\"", &n->command_stats.queue, 2, out);
+    put_prometheus_histogram(metric, "stage=\"evaluate\"", &n->command_stats.evaluate, 2, out);
+    put_prometheus_histogram(metric, "stage=\"disk\"", &log.write_latency, 2, out);
+    put_prometheus_histogram(metric, "stage=\"peers\"", &n->command_stats.replicate, 2, out);
 }
 
-void usage_put_metrics(struct node *n, struct buf *out)
+void command_stats_put_metrics(struct node *n, struct buf *out)
 {
     metrics_head(out, "redis_commands_total", "counter", "Commands answered.");
     each_used(n, put_calls, out);
@@ -281,7 +281,7 @@ void usage_put_metrics(struct node *n, struct buf *out)
 
 /* ---- of one client ---- */
 
-void client_line(struct client *c, struct buf *out)
+void client_put_info(struct client *c, struct buf *out)
 {
     struct node *n = c->node;
     char command[COMMAND_NAME_MAX] = "NULL";
@@ -292,19 +292,19 @@ void client_line(struct client *c, struct buf *out)
                (unsigned long long)c->id, c->conn->peer, n->listen, (unsigned long long)c->id,
                c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
                (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
-               c->barrier && c->barrier->blocked ? "b"
+               c->pipeline_blocker && c->pipeline_blocker->blocked ? "b"
                : multi_count(c) >= 0             ? "x"
-               : c->listener                     ? "P"
+               : c->subscriber                     ? "P"
                : !list_empty(&c->monitor)        ? "O"
                : c->tracker                      ? "t"
                : c->readonly                     ? "r"
                                                  : "N",
-               c->db, listener_count(c, TOPIC_CHANNEL), listener_count(c, TOPIC_PATTERN),
-               listener_count(c, TOPIC_SHARD), (long long)multi_count(c));
+               c->db, subscriber_count(c, TOPIC_CHANNEL), subscriber_count(c, TOPIC_PATTERN),
+               subscriber_count(c, TOPIC_SHARD), (long long)multi_count(c));
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
                "cmd=%s user=%s redir=%lld resp=%u lib-name=%s lib-ver=%s\n",
-               c->conn->out.size, c->held.capacity, sizeof *c + c->held.capacity, command,
+               c->conn->out.size, c->reply_buf.capacity, sizeof *c + c->reply_buf.capacity, command,
                c->user->name, c->tracker ? (long long)c->tracker->redirect : -1, c->version,
                c->lib_name, c->lib_version);
 }

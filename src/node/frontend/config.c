@@ -7,7 +7,7 @@ struct setting {
     const char *name;
     void (*get)(struct node *n, struct buf *out);
     bool (*set)(struct node *n, struct bytes value);
-    void (*decree)(struct local *l,
+    void (*set_cluster_wide)(struct local_context *l,
                    struct bytes value); /* it is the cluster's: `set` only checks */
 };
 
@@ -53,7 +53,7 @@ static void get_policy(struct node *n, struct buf *out)
 
 static void get_cluster(struct node *n, struct buf *out)
 {
-    buf_append_bytes(out, bytes_str(ring_is_cluster(n) ? "yes" : "no"));
+    buf_append_bytes(out, bytes_str(node_has_peers(n) ? "yes" : "no"));
 }
 
 static void get_bind(struct node *n, struct buf *out)
@@ -95,9 +95,9 @@ static void get_tracked(struct node *n, struct buf *out)
 
 static bool set_tracked(struct node *n, struct bytes value)
 {
-    int64_t most;
-    if (!bytes_to_i64(value, &most) || most < 0) return false;
-    n->tracking->keys_max = (uint64_t)most;
+    int64_t limit;
+    if (!bytes_to_i64(value, &limit) || limit < 0) return false;
+    n->tracking->keys_max = (uint64_t)limit;
     return true;
 }
 
@@ -127,27 +127,27 @@ static bool set_slow_max(struct node *n, struct bytes value)
 
 static void get_idle(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%llu", (unsigned long long)(n->idle_ns / (1000 * MS)));
+    buf_printf(out, "%llu", (unsigned long long)(n->idle_timeout_ns / (1000 * MS)));
 }
 
 static bool set_idle(struct node *n, struct bytes value)
 {
     int64_t seconds;
     if (!bytes_to_i64(value, &seconds) || seconds < 0 || seconds > 1000000000) return false;
-    n->idle_ns = (uint64_t)seconds * 1000 * MS;
+    n->idle_timeout_ns = (uint64_t)seconds * 1000 * MS;
     return true;
 }
 
 static void get_begin_max(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%lld", (long long)n->begin_ms_max);
+    buf_printf(out, "%lld", (long long)n->begin_timeout_ms_max);
 }
 
 static bool set_begin_max(struct node *n, struct bytes value)
 {
     int64_t ms;
-    if (!bytes_to_i64(value, &ms) || ms < 1 || ms > SESSION_MS_MAX) return false;
-    n->begin_ms_max = ms;
+    if (!bytes_to_i64(value, &ms) || ms < 1 || ms > TXN_SESSION_TIMEOUT_MS_MAX) return false;
+    n->begin_timeout_ms_max = ms;
     return true;
 }
 
@@ -227,18 +227,18 @@ static bool set_protected(struct node *n, struct bytes value)
 
 static void get_events(struct node *n, struct buf *out)
 {
-    events_format(n->ring.events, out);
+    notify_format_flags(n->ring.events, out);
 }
 
 static bool check_events(struct node *n, struct bytes value)
 {
     (void)n;
-    return events_parse(value, &(uint16_t){0});
+    return notify_parse_flags(value, &(uint16_t){0});
 }
 
-static void decree_events(struct local *l, struct bytes value)
+static void set_cluster_events(struct local_context *l, struct bytes value)
 {
-    decree(l, (struct bytes[]){BYTES("events"), value}, 2);
+    cluster_config_change(l, (struct bytes[]){BYTES("events"), value}, 2);
 }
 
 static bool check_password(struct node *n, struct bytes value)
@@ -253,16 +253,16 @@ static void get_bulk(struct node *n, struct buf *out)
     buf_printf(out, "%u", RESP_BULK_MAX);
 }
 
-static void get_refusals(struct node *n, struct buf *out)
+static void get_acl_log_max(struct node *n, struct buf *out)
 {
-    buf_printf(out, "%llu", (unsigned long long)n->access.refusals_max);
+    buf_printf(out, "%llu", (unsigned long long)n->access.denials_max);
 }
 
-static bool set_refusals(struct node *n, struct bytes value)
+static bool set_acl_log_max(struct node *n, struct bytes value)
 {
-    int64_t most;
-    if (!bytes_to_i64(value, &most) || most < 0 || most > 10000) return false;
-    n->access.refusals_max = (uint64_t)most;
+    int64_t limit;
+    if (!bytes_to_i64(value, &limit) || limit < 0 || limit > 10000) return false;
+    n->access.denials_max = (uint64_t)limit;
     return true;
 }
 
@@ -274,7 +274,7 @@ static void get_channels(struct node *n, struct buf *out)
 
 static const struct setting settings[] = {
     {"acl-pubsub-default", get_channels, NULL},
-    {"acllog-max-len", get_refusals, set_refusals},
+    {"acllog-max-len", get_acl_log_max, set_acl_log_max},
     {"appendfsync", get_always, NULL},
     {"appendonly", get_yes, NULL},
     {"begin-timeout-max", get_begin_max, set_begin_max},
@@ -291,12 +291,12 @@ static const struct setting settings[] = {
     {"maxmemory-clients", get_maxmemory, NULL},
     {"maxmemory-policy", get_policy, NULL},
     {"node-memory", get_budget, set_budget},
-    {"notify-keyspace-events", get_events, check_events, decree_events},
+    {"notify-keyspace-events", get_events, check_events, set_cluster_events},
     {"port", get_port, NULL},
     {"protected-mode", get_protected, set_protected},
     {"proto-max-bulk-len", get_bulk, NULL},
     {"read-mode", get_read_mode, set_read_mode},
-    {"requirepass", get_empty, check_password, acl_require},
+    {"requirepass", get_empty, check_password, acl_set_default_password},
     {"scripting", get_scripting, NULL},
     {"slowlog-log-slower-than", get_slow, set_slow},
     {"slowlog-max-len", get_slow_max, set_slow_max},
@@ -311,9 +311,9 @@ static const struct setting settings[] = {
 
 /* What Redis's tools and tests set, and synod has no use for: how small collections are encoded,
  * what is done in the background. Values are kept, and given back. */
-static const struct kept {
+static const struct ignored_setting {
     const char *name, *value;
-} kept[] = {
+} ignored_settings[] = {
     {"active-expire-effort", "1"},
     {"activedefrag", "no"},
     {"activerehashing", "yes"},
@@ -350,39 +350,39 @@ static const struct kept {
     {"zset-max-ziplist-entries", "128"},
     {"zset-max-ziplist-value", "64"},
 };
-#define KEPT_COUNT (sizeof kept / sizeof *kept)
-#define KEPT_MAX   256 /* bytes of a value */
+#define IGNORED_COUNT (sizeof ignored_settings / sizeof *ignored_settings)
+#define IGNORED_VALUE_BYTES_MAX   256 /* bytes of a value */
 
-static const char *kept_value(const struct node *n, size_t i)
+static const char *ignored_value(const struct node *n, size_t i)
 {
-    return n->kept && n->kept[i] ? n->kept[i] : kept[i].value;
+    return n->ignored_settings && n->ignored_settings[i] ? n->ignored_settings[i] : ignored_settings[i].value;
 }
 
 /* KEPT_COUNT: it is none of those. */
-static size_t kept_find(struct bytes name)
+static size_t ignored_find(struct bytes name)
 {
     size_t i = 0;
-    while (i < KEPT_COUNT && !bytes_equal_nocase(name, kept[i].name)) i++;
+    while (i < IGNORED_COUNT && !bytes_equal_nocase(name, ignored_settings[i].name)) i++;
     return i;
 }
 
-static void kept_set(struct node *n, size_t i, struct bytes value)
+static void ignored_set(struct node *n, size_t i, struct bytes value)
 {
-    if (!n->kept) n->kept = mem_zalloc(KEPT_COUNT * sizeof *n->kept);
-    mem_free(n->kept[i]);
-    n->kept[i] = mem_zalloc(value.size + 1);
-    if (value.size) memcpy(n->kept[i], value.data, value.size);
+    if (!n->ignored_settings) n->ignored_settings = mem_zalloc(IGNORED_COUNT * sizeof *n->ignored_settings);
+    mem_free(n->ignored_settings[i]);
+    n->ignored_settings[i] = mem_zalloc(value.size + 1);
+    if (value.size) memcpy(n->ignored_settings[i], value.data, value.size);
 }
 
-void settings_deinit(struct node *n)
+void config_deinit(struct node *n)
 {
-    for (size_t i = 0; i < KEPT_COUNT && n->kept; i++) mem_free(n->kept[i]);
-    mem_free(n->kept);
+    for (size_t i = 0; i < IGNORED_COUNT && n->ignored_settings; i++) mem_free(n->ignored_settings[i]);
+    mem_free(n->ignored_settings);
 }
 
 #define GET_PATTERNS_MAX 8192u /* bytes; each pattern is matched against every setting's name */
 
-static bool setting_wanted(const struct local *l, const char *name)
+static bool setting_matches(const struct local_context *l, const char *name)
 {
     for (uint32_t i = 2; i < l->a->count; i++)
         if (bytes_glob(l->a->v[i], bytes_str(name), true)) return true;
@@ -390,27 +390,27 @@ static bool setting_wanted(const struct local *l, const char *name)
 }
 
 /* The name of a setting of the program's; NULL: there are not so many. */
-static const char *outer_name(const struct node *n, size_t i)
+static const char *host_setting_name(const struct node *n, size_t i)
 {
     return n->config.settings && i < NODE_SETTINGS_MAX ? n->config.settings->name[i] : NULL;
 }
 
 /* Its place; SIZE_MAX: it is none of those. */
-static size_t outer_find(const struct node *n, struct bytes name)
+static size_t host_setting_find(const struct node *n, struct bytes name)
 {
-    for (size_t i = 0; outer_name(n, i); i++)
-        if (bytes_equal_nocase(name, outer_name(n, i))) return i;
+    for (size_t i = 0; host_setting_name(n, i); i++)
+        if (bytes_equal_nocase(name, host_setting_name(n, i))) return i;
     return SIZE_MAX;
 }
 
 /* All that are named at once: a certificate and its key change together. */
-static bool outer_set(struct local *l)
+static bool host_setting_set(struct local_context *l)
 {
     const struct bytes *value[NODE_SETTINGS_MAX] = {0};
     char error[512];
     bool any = false;
     for (uint32_t i = 2; i < l->a->count; i += 2) {
-        size_t at = outer_find(l->n, l->a->v[i]);
+        size_t at = host_setting_find(l->n, l->a->v[i]);
         if (at != SIZE_MAX) value[at] = &l->a->v[i + 1], any = true;
     }
     if (!any || l->n->config.settings->set(l->n->config.ctx, value, error, sizeof error))
@@ -418,34 +418,34 @@ static bool outer_set(struct local *l)
     return reply_errorf(l->out, "ERR CONFIG SET failed - %s", error), false;
 }
 
-static void local_config_get(struct local *l)
+static void local_config_get(struct local_context *l)
 {
     size_t count = 0, pattern_bytes = 0;
     for (uint32_t i = 2; i < l->a->count; i++) pattern_bytes += l->a->v[i].size + 1;
     if (pattern_bytes > GET_PATTERNS_MAX)
         return reply_errorf(l->out, "ERR CONFIG GET takes patterns of at most %u bytes together",
                             GET_PATTERNS_MAX);
-    for (size_t i = 0; outer_name(l->n, i); i++) count += setting_wanted(l, outer_name(l->n, i));
-    for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_wanted(l, settings[i].name);
-    for (size_t i = 0; i < KEPT_COUNT; i++) count += setting_wanted(l, kept[i].name);
+    for (size_t i = 0; host_setting_name(l->n, i); i++) count += setting_matches(l, host_setting_name(l->n, i));
+    for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_matches(l, settings[i].name);
+    for (size_t i = 0; i < IGNORED_COUNT; i++) count += setting_matches(l, ignored_settings[i].name);
     reply_map(l->out, count);
-    for (size_t i = 0; outer_name(l->n, i); i++) {
-        if (!setting_wanted(l, outer_name(l->n, i))) continue;
-        reply_bulk_str(l->out, outer_name(l->n, i));
+    for (size_t i = 0; host_setting_name(l->n, i); i++) {
+        if (!setting_matches(l, host_setting_name(l->n, i))) continue;
+        reply_bulk_str(l->out, host_setting_name(l->n, i));
         reply_bulk_str(l->out, l->n->config.settings->get(l->n->config.ctx, i));
     }
     for (size_t i = 0; i < SETTING_COUNT; i++) {
-        if (!setting_wanted(l, settings[i].name)) continue;
+        if (!setting_matches(l, settings[i].name)) continue;
         struct buf value = {0};
         settings[i].get(l->n, &value);
         reply_bulk_str(l->out, settings[i].name);
         reply_bulk(l->out, buf_bytes(&value));
         buf_deinit(&value);
     }
-    for (size_t i = 0; i < KEPT_COUNT; i++) {
-        if (!setting_wanted(l, kept[i].name)) continue;
-        reply_bulk_str(l->out, kept[i].name);
-        reply_bulk_str(l->out, kept_value(l->n, i));
+    for (size_t i = 0; i < IGNORED_COUNT; i++) {
+        if (!setting_matches(l, ignored_settings[i].name)) continue;
+        reply_bulk_str(l->out, ignored_settings[i].name);
+        reply_bulk_str(l->out, ignored_value(l->n, i));
     }
 }
 
@@ -456,16 +456,16 @@ static const struct setting *setting_find(struct bytes name)
     return NULL;
 }
 
-static bool names_twice(const struct cmd_args *a)
+static bool has_duplicate_name(const struct cmd_args *a)
 {
-    if (a->count / 2 > SETTING_COUNT + KEPT_COUNT + NODE_SETTINGS_MAX) return true;
+    if (a->count / 2 > SETTING_COUNT + IGNORED_COUNT + NODE_SETTINGS_MAX) return true;
     for (uint32_t i = 2; i < a->count; i += 2)
         for (uint32_t j = 2; j < i; j += 2)
             if (bytes_compare_nocase(a->v[i], a->v[j]) == 0) return true;
     return false;
 }
 
-static bool set_fails(struct local *l, struct bytes name, const char *why)
+static bool reply_set_failed(struct local_context *l, struct bytes name, const char *why)
 {
     reply_errorf(l->out, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
                  (int)name.size, (const char *)name.data, why);
@@ -473,63 +473,63 @@ static bool set_fails(struct local *l, struct bytes name, const char *why)
 }
 
 /* Argument i names it. Appends what it was to `was`. */
-static bool set_one(struct local *l, uint32_t i, struct buf *was, uint32_t *decreed)
+static bool set_one(struct local_context *l, uint32_t i, struct buf *previous, uint32_t *cluster_wide_arg)
 {
     struct bytes name = l->a->v[i], value = l->a->v[i + 1];
     const struct setting *s = setting_find(name);
-    size_t at = kept_find(name);
-    if (outer_find(l->n, name) != SIZE_MAX) return true;
-    if (at < KEPT_COUNT && value.size <= KEPT_MAX) {
-        buf_append_bytes(was, bytes_str(kept_value(l->n, at)));
-        return kept_set(l->n, at, value), true;
+    size_t at = ignored_find(name);
+    if (host_setting_find(l->n, name) != SIZE_MAX) return true;
+    if (at < IGNORED_COUNT && value.size <= IGNORED_VALUE_BYTES_MAX) {
+        buf_append_bytes(previous, bytes_str(ignored_value(l->n, at)));
+        return ignored_set(l->n, at, value), true;
     }
     if (!s) {
         reply_errorf(l->out, "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'",
                      (int)(name.size < 64 ? name.size : 64), (const char *)name.data);
         return false;
     }
-    s->get(l->n, was);
+    s->get(l->n, previous);
     if (!s->set)
-        return bytes_equal(buf_bytes(was), value) ||
-               set_fails(l, name, "can't set immutable config");
-    if (!s->set(l->n, value)) return set_fails(l, name, "argument couldn't be parsed");
-    if (s->decree && *decreed)
+        return bytes_equal(buf_bytes(previous), value) ||
+               reply_set_failed(l, name, "can't set immutable config");
+    if (!s->set(l->n, value)) return reply_set_failed(l, name, "argument couldn't be parsed");
+    if (s->set_cluster_wide && *cluster_wide_arg)
         return reply_error(l->out, "ERR set what is the whole cluster's one at a time"), false;
-    if (s->decree) *decreed = i;
+    if (s->set_cluster_wide) *cluster_wide_arg = i;
     return true;
 }
 
-static void set_back(struct node *n, struct bytes name, struct bytes was)
+static void restore_setting(struct node *n, struct bytes name, struct bytes previous)
 {
     const struct setting *s = setting_find(name);
-    if (kept_find(name) < KEPT_COUNT) kept_set(n, kept_find(name), was);
-    if (s && s->set) (void)s->set(n, was);
+    if (ignored_find(name) < IGNORED_COUNT) ignored_set(n, ignored_find(name), previous);
+    if (s && s->set) (void)s->set(n, previous);
 }
 
 /* All, or none. */
-static void local_config_set(struct local *l)
+static void local_config_set(struct local_context *l)
 {
     const struct cmd_args *a = l->a;
-    uint32_t decreed = 0, i = 2;
+    uint32_t cluster_wide_arg = 0, i = 2;
     if (a->count % 2)
         return reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
-    if (names_twice(a)) return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
-    struct buf *was = mem_zalloc(a->count / 2 * sizeof *was);
-    while (i < a->count && set_one(l, i, &was[i / 2], &decreed)) i += 2;
-    bool done = i == a->count && outer_set(l);
-    while (!done && (i -= 2)) set_back(l->n, a->v[i], buf_bytes(&was[i / 2]));
-    for (i = 0; i < a->count / 2; i++) buf_deinit(&was[i]);
-    mem_free(was);
+    if (has_duplicate_name(a)) return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
+    struct buf *previous = mem_zalloc(a->count / 2 * sizeof *previous);
+    while (i < a->count && set_one(l, i, &previous[i / 2], &cluster_wide_arg)) i += 2;
+    bool done = i == a->count && host_setting_set(l);
+    while (!done && (i -= 2)) restore_setting(l->n, a->v[i], buf_bytes(&previous[i / 2]));
+    for (i = 0; i < a->count / 2; i++) buf_deinit(&previous[i]);
+    mem_free(previous);
     if (done)
-        decreed ? setting_find(a->v[decreed])->decree(l, a->v[decreed + 1]) : reply_ok(l->out);
+        cluster_wide_arg ? setting_find(a->v[cluster_wide_arg])->set_cluster_wide(l, a->v[cluster_wide_arg + 1]) : reply_ok(l->out);
 }
 
-static void local_config_rewrite(struct local *l)
+static void local_config_rewrite(struct local_context *l)
 {
     reply_error(l->out, "ERR The server is running without a config file");
 }
 
-const struct local_row config_locals[] = {
+const struct local_handler config_handlers[] = {
     {"config|get", local_config_get},
     {"config|rewrite", local_config_rewrite},
     {"config|set", local_config_set},

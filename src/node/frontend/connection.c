@@ -10,32 +10,32 @@ struct address client_address_of(const struct client *c, uint16_t node)
     const char *plain = node_client_address(c->node, node), *port = strrchr(plain, ':');
     if (port)
         snprintf(a.text, sizeof a.text, "%.*s:%d", (int)(port - plain), plain,
-                 atoi(port + 1) + (c->conn->secure ? c->node->config.tls_shift : 0));
+                 atoi(port + 1) + (c->conn->tls ? c->node->config.tls_port_offset : 0));
     return a;
 }
 
-void client_cut_off(struct client *c, const char *why)
+void client_close_async(struct client *c, const char *why)
 {
     c->closing = true;
-    c->cut_off = why;
-    c->node->clients_at = 0;
-    alarm_set(&c->node->alarms, &c->node->look, 0); /* before anything more is done for it */
+    c->close_reason = why;
+    c->node->clients_tick_at = 0;
+    timer_set(&c->node->timers, &c->node->tick_timer, 0); /* before anything more is done for it */
 }
 
-void client_give(struct client *c, struct bytes push)
+void client_push_or_close(struct client *c, struct bytes push)
 {
     struct node *n = c->node;
-    size_t behind = io_conn_backlog(c->conn) + c->held.size - c->held_at;
+    size_t behind = io_conn_backlog(c->conn) + c->reply_buf.size - c->reply_buf_at;
     if (c->closing) return;
     if (behind + push.size > IO_OUT_LOW) {
-        budget_take(n, push.size);
-        if (behind > LISTENER_BEHIND_MAX || !budget_left(n)) {
-            n->stats.stuck++;
-            return client_cut_off(c, "it listens, and is too far behind");
+        budget_charge(n, push.size);
+        if (behind > SUBSCRIBER_BACKLOG_BYTES_MAX || !budget_available(n)) {
+            n->stats.slow_clients_closed++;
+            return client_close_async(c, "it listens, and is too far behind");
         }
     }
     n->stats.net_out += push.size;
-    client_tell(c, push);
+    client_push(c, push);
 }
 
 /* Clients go on after a refusal (ioredis), where they were: so it is the last that they hear. */
@@ -47,7 +47,7 @@ bool client_may_select(struct client *c, int64_t db, struct reply *out)
                  "ERR DB index is out of range: the last is %d (%s); the connection is closed, so "
                  "that nothing is done in one that was meant for another",
                  node_databases(n) - 1,
-                 node_level(n) < DATABASE_LEVEL ? "until all nodes are upgraded" : "--databases");
+                 node_cluster_version(n) < DATABASE_CLUSTER_VERSION ? "until all nodes are upgraded" : "--databases");
     c->closing = true;
     return false;
 }

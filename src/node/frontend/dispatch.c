@@ -14,7 +14,7 @@ static bool queue_moved(struct client *c, const struct command *cmd, const struc
     uint16_t slot;
     struct group *g = n->config.redirect ? route_keys(n, cmd, a, &slot) : NULL;
     if (!g || group_serves(g) || !dispatch_moved(c, g, slot)) return false;
-    multi_break(c);
+    multi_mark_failed(c);
     return true;
 }
 
@@ -29,18 +29,18 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                      const struct cmd_args *a, struct reply *out)
 {
     struct node *n = c->node;
-    struct gate gate = {.listens = c->listener && c->version == 2,
-                        .level = node_level(n),
-                        .stranger = c->stranger,
+    struct admission admission = {.subscribed = c->subscriber && c->version == 2,
+                        .cluster_version = node_cluster_version(n),
+                        .unauthenticated = c->needs_auth,
                         .unjoined = !n->group_count,
-                        .user = c->ticket ? c->user : NULL,
+                        .user = c->user_id ? c->user : NULL,
                         .db = db,
                         .scripting_disabled = n->config.scripting_disabled};
-    if (c->multi && multi_count(c) >= 0) gate.way = GATE_MULTI;
-    if (c->session) gate.way = GATE_BEGIN, gate.read_only = session_reads_only(c);
-    n->access.asker = c;
-    bool admitted = gate_admits(&gate, cmd, a, out);
-    n->access.asker = NULL;
+    if (c->multi && multi_count(c) >= 0) admission.source = ADMISSION_MULTI;
+    if (c->session) admission.source = ADMISSION_BEGIN, admission.read_only = txn_session_is_read_only(c);
+    n->access.current_client = c;
+    bool admitted = admission_check(&admission, cmd, a, out);
+    n->access.current_client = NULL;
     return admitted;
 }
 
@@ -51,31 +51,31 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
     /* It may have selected before the node had joined, and knew its cluster's level. */
     if (c->db && !client_may_select(c, c->db, out)) return false;
-    if (!budget_is_for(cmd) || budget_left(n)) return true;
+    if (!budget_applies_to(cmd) || budget_available(n)) return true;
     n->stats.refused_memory++;
-    reply_error(out, TEXT_MEMORY);
+    reply_error(out, ERR_MEMORY_BUDGET);
     return false;
 }
 
-bool dispatch_pauses(struct node *n, const struct command *cmd, const struct cmd_args *a)
+bool dispatch_is_pausable_write(struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
     if (!(cmd->flags & CMD_WRITE)) return cmd->flags & (CMD_PUBLISH | CMD_PAUSED);
     if (cmd->flags & CMD_SYSTEM) return cmd->flags & CMD_LIBRARY;
     return !(cmd->flags & CMD_SCRIPT) || script_may_write(n, cmd, a);
 }
 
-static bool hold_back(struct client *c)
+static bool pause_client(struct client *c)
 {
-    c->stalled = c->held_back = true;
-    c->node->held_back++;
+    c->stalled = c->deferred = true;
+    c->node->deferred_clients++;
     return true;
 }
 
 /* Beyond the budget not even refusals may pile up. */
 static bool must_read_first(struct client *c)
 {
-    size_t unread = io_conn_backlog(c->conn) + c->held.size - c->held_at;
-    return unread > UNREAD_MAX && !budget_left(c->node) && hold_back(c);
+    size_t unread = io_conn_backlog(c->conn) + c->reply_buf.size - c->reply_buf_at;
+    return unread > UNREAD_MAX && !budget_available(c->node) && pause_client(c);
 }
 
 /* These ask groups in the node's name, so they could overtake what their client has asked before.
@@ -83,58 +83,58 @@ static bool must_read_first(struct client *c)
 static bool is_fenced(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     uint64_t ms;
-    bool blocks = c->async && cmd->awaits && multi_count(c) < 0 && await_time(cmd, a, &ms);
-    c->fenced = blocks || (cmd->flags & CMD_FENCE && c->answer_count);
+    bool blocks = c->request_count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
+    c->fenced = blocks || (cmd->flags & CMD_FENCE && c->reply_count);
     return c->fenced;
 }
 
 /* By CLIENT PAUSE or its user's limits; or it may publish, and subscribers are far behind.
  * True: the client is stalled.
  */
-static bool is_held_back(struct client *c, const struct command *cmd, const struct cmd_args *a)
+static bool must_pause(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct node *n = c->node;
     bool exec = cmd->kind == CMD_IS_EXEC;
     uint32_t flags = exec ? multi_flags(c) : cmd->flags;
-    bool paused = n->now < n->hold_until && !(cmd->flags & CMD_NOPAUSE) &&
-                  (n->holds_all || (exec ? flags & CMD_PAUSED : dispatch_pauses(n, cmd, a)));
-    bool waits = (paused || (flags & CMD_PUBLISH && post_lags(n))) &&
+    bool paused = n->now < n->pause_until && !(cmd->flags & CMD_NOPAUSE) &&
+                  (n->pause_all || (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
+    bool waits = (paused || (flags & CMD_PUBLISH && pubsub_is_lagging(n))) &&
                  (exec || multi_count(c) < 0); /* else it is only queued */
-    if (c->user->bytes_max) waits |= client_in_flight(c) > auth_share(c);
-    return (waits || (c->user->ops_max && !auth_has_turn(c))) && hold_back(c);
+    if (c->user->bytes_max) waits |= client_in_flight(c) > auth_client_bytes_max(c);
+    return (waits || (c->user->ops_max && !auth_rate_limit_admit(c))) && pause_client(c);
 }
 
 void local_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    struct reply *out)
 {
-    const struct local_row *row = c->node->locals[command_index(cmd)];
+    const struct local_handler *row = c->node->server_commands[command_index(cmd)];
     ASSERT(row); /* tests/node/test_clients.c asks every one */
-    row->fn(&(struct local){c, c->node, cmd, a, out, row});
+    row->fn(&(struct local_context){c, c->node, cmd, a, out, row});
 }
 
 /* Its reply is in `out`, or it has added an answer that waits. */
-static void carry_out(struct client *c, const struct command *cmd, const struct cmd_args *a,
+static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
                       bool queues, struct reply *out)
 {
     struct node *n = c->node;
     c->last_command = cmd;
     if (c->tracker && !queues) {
         struct cmd_args rest;
-        const struct command *inner = gate_inner(cmd, a, &rest);
-        track_command(c, inner, &rest);
+        const struct command *inner = command_unwrap(cmd, a, &rest);
+        tracking_on_command(c, inner, &rest);
     }
     if (queues) {
         if (!queue_moved(c, cmd, a)) multi_queue(c, cmd, a, out);
     } else if (cmd->flags & CMD_LOCAL) {
-        io_doing(n->io, cmd->name, UINT32_MAX);
+        io_set_activity(n->io, cmd->name, UINT32_MAX);
         local_command(c, cmd, a, out);
         if (!(cmd->flags & CMD_FAST)) slice_measure(n);
     } else if (c->session) {
-        session_command(c, cmd, a, out);
+        txn_session_command(c, cmd, a, out);
     } else if (cmd->flags & CMD_PUBLISH) {
         dispatch_publish(c, cmd, a);
-    } else if (cmd->spread != CMD_SPREAD_NONE) {
-        request_spread(c, cmd, a);
+    } else if (cmd->fanout != CMD_FANOUT_NONE) {
+        request_fanout(c, cmd, a);
     } else {
         dispatch_keyed(c, cmd, a, false, out);
     }
@@ -162,36 +162,36 @@ static bool reject_http(struct client *c, const struct cmd_args *a, struct reply
 static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
-    struct reply out = {&c->held, c->version};
-    size_t before = c->held.size;
-    uint32_t answers = c->answer_count;
-    const struct command *inner = gate_inner(cmd, &a, &rest);
+    struct reply out = {&c->reply_buf, c->version};
+    size_t before = c->reply_buf.size;
+    uint32_t answers = c->reply_count;
+    const struct command *inner = command_unwrap(cmd, &a, &rest);
     bool exec = inner && inner->kind == CMD_IS_EXEC;
-    enum script_resolved how = SCRIPT_ANSWERED;
+    enum resolve_result how = RESOLVE_REJECTED;
 
     if (must_read_first(c)) return false;
     c->last_command = NULL;
-    bool rejected = cmd ? exec && multi_ends_badly(c, &rest, &out) : reject_http(c, &a, &out);
+    bool rejected = cmd ? exec && multi_reject_exec_args(c, &rest, &out) : reject_http(c, &a, &out);
     if (!rejected && is_admitted(c, cmd, &a, &out))
-        how = is_fenced(c, inner, &rest) || is_held_back(c, inner, &rest)
-                  ? SCRIPT_STALL
+        how = is_fenced(c, inner, &rest) || must_pause(c, inner, &rest)
+                  ? RESOLVE_STALLED
                   : script_resolve(c, inner, &rest);
-    if (how == SCRIPT_STALL) return false;
+    if (how == RESOLVE_STALLED) return false;
     c->node->stats.commands++;
     c->commands++;
-    if (how == SCRIPT_GO) {
+    if (how == RESOLVE_READY) {
         if (c->node->config.audit || !list_empty(&c->node->access.monitors))
             audit_command(c, inner, &rest);
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL); /* EVAL by now */
-        carry_out(c, cmd, &a,
+        execute(c, cmd, &a,
                   c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);
     } else {
-        script_settled(c);
-        multi_break(c);
+        script_reset_lookup(c);
+        multi_mark_failed(c);
     }
     if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
         c->tracker->caching = false;
-    if (c->answer_count == answers) client_answer(c, HOLD_NONE, before);
+    if (c->reply_count == answers) client_queue_reply(c, BARRIER_NONE, before);
     return true;
 }
 
@@ -211,13 +211,13 @@ bool dispatch_command(struct client *c)
 void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,
                    uint64_t ns)
 {
-    struct request *r = client_request(c);
-    request_take(r, cmd, a, c->version);
+    struct request *r = client_queue_request(c);
+    request_set_command(r, cmd, a, c->version);
     r->group = UINT32_MAX;
     r->state = REQUEST_RUNNING;
     r->sleeping = true;
-    request_until(r, c->node->now + ns);
-    c->barrier = r;
+    request_set_deadline(r, c->node->now + ns);
+    c->pipeline_blocker = r;
 }
 
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out)
@@ -225,15 +225,15 @@ void request_trace(struct client *c, const struct cmd_args *a, struct reply *out
     struct cmd_args inner = {a->v + 1, a->count - 1};
     const struct command *cmd = command_find(&inner, NULL);
     if (cmd->kind == CMD_IS_EXEC)
-        multi_end_exec(c, true, (struct bytes){0}, out);
+        multi_send_exec(c, true, (struct bytes){0}, out);
     else
         dispatch_keyed(c, cmd, &inner, true, out);
 }
 
-bool front_keeps(struct request *r)
+bool frontend_on_reply(struct request *r)
 {
-    if (r->client->tracker) track_replied(r);
-    if (r->watching) multi_watched(r);
-    if (r->selects) multi_selected(r);
-    return block_begins(r);
+    if (r->client->tracker) tracking_on_reply(r);
+    if (r->watching) multi_on_watch_reply(r);
+    if (r->selects) multi_on_exec_reply(r);
+    return blocked_on_reply(r);
 }

@@ -11,14 +11,14 @@
 static struct request *make_request(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, const struct group *g, int32_t slot)
 {
-    struct request *r = client_request(c);
-    if (c->async == 1) c->async_epoch = c->node->leader_epoch;
-    request_take(r, cmd, a, c->version);
+    struct request *r = client_queue_request(c);
+    if (c->request_count == 1) c->request_epoch = c->node->leader_epoch;
+    request_set_command(r, cmd, a, c->version);
     r->group = g->id;
     r->keyed = slot >= 0;
     r->slot = (uint16_t)slot;
-    if (r->writes) client_wrote(c, g->id);
-    client_asked(c, g->id);
+    if (r->writes) client_note_write(c, g->id);
+    client_note_pending_group(c, g->id);
     return r;
 }
 
@@ -28,13 +28,13 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
                                       const struct cmd_args *a, struct group *g, int32_t slot,
                                       bool missed)
 {
-    bool ordered = c->async == 0 || c->async_epoch == c->node->leader_epoch;
+    bool ordered = c->request_count == 0 || c->request_epoch == c->node->leader_epoch;
     struct request *r = make_request(c, cmd, a, g, slot);
     if (missed) {
         r->misses = 1;
         request_wait(r, g);
         request_fetch(r, g);
-        c->barrier = r;
+        c->pipeline_blocker = r;
         return r;
     }
     if (!group_serves(g) && ordered && request_forward(r, g)) {
@@ -42,48 +42,48 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
         return r;
     }
     request_wait(r, g);
-    c->barrier = r;
-    group_signal(g, CAUSE_ANY);
+    c->pipeline_blocker = r;
+    group_signal(g, WAIT_ANY_REASON);
     return r;
 }
 
 /* What has a token is kept until it is answered: it may have to be asked again. */
-static void dispatch_kept(struct client *c, const struct command *cmd, const struct cmd_args *a,
+static void dispatch_idempotent(struct client *c, const struct command *cmd, const struct cmd_args *a,
                           struct group *g, int32_t slot)
 {
     struct request *r = make_request(c, cmd, a, g, slot);
     r->sent = true;
     request_wait(r, g);
-    if (request_evaluate(r, g) == ATTEMPT_WAITS) c->barrier = r;
+    if (request_evaluate(r, g) == ATTEMPT_WAITING) c->pipeline_blocker = r;
 }
 
 /* What was evaluated has notices, which only a request can keep: it takes the reply from `held`. */
-static void answer_with_notices(struct request *r, struct hold hold, size_t held_before)
+static void reply_with_messages(struct request *r, struct reply_barrier barrier, size_t held_before)
 {
-    struct buf *held = &r->client->held;
+    struct buf *held = &r->client->reply_buf;
     buf_append(&r->reply, held->data + held_before, held->size - held_before);
     held->size = held_before;
-    client_reserve(r, r->reply.size);
-    r->hold = hold;
+    client_reserve_reply(r, r->reply.size);
+    r->barrier = barrier;
     r->sent = true;
-    request_notices(r, buf_bytes(&r->node->view.notices));
+    request_set_messages(r, buf_bytes(&r->node->view.messages));
     request_evaluated(r);
 }
 
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct view *v = &c->node->view;
-    struct request *r = client_request(c);
-    if (c->async == 1) c->async_epoch = c->node->leader_epoch;
+    struct request *r = client_queue_request(c);
+    if (c->request_count == 1) c->request_epoch = c->node->leader_epoch;
     r->command = cmd;
     r->group = UINT32_MAX;
     view_begin(v, &(struct view_source){0}, 0, 0, 0, 0, 0);
-    v->audience = c->node->audience;
+    v->audience = c->node->subscribers;
     v->containment = c->node->config.containment;
     struct reply out = {&r->reply, r->version};
     command_run(cmd, v, a, &out);
     slice_spend(c->node, v->work, 0);
-    v->refused ? seat_reply_refused(&out, v, 0) : request_notices(r, buf_bytes(&v->notices));
+    v->refused ? replica_reply_refused(&out, v, 0) : request_set_messages(r, buf_bytes(&v->messages));
     request_done(r);
 }
 
@@ -93,39 +93,39 @@ bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
     struct node *n = c->node;
     uint16_t leader = group_leader_node(g);
     struct peer *p = n->peers[leader];
-    size_t before = c->held.size;
+    size_t before = c->reply_buf.size;
     if (!n->config.redirect || !p || !p->client[0]) return false;
-    reply_errorf(&(struct reply){&c->held, c->version}, "MOVED %u %s", slot,
+    reply_errorf(&(struct reply){&c->reply_buf, c->version}, "MOVED %u %s", slot,
                  client_address_of(c, leader).text);
-    client_answer(c, HOLD_NONE, before);
+    client_queue_reply(c, BARRIER_NONE, before);
     return true;
 }
 
-static struct run_options options_of(const struct client *c)
+static struct eval_options options_of(const struct client *c)
 {
-    return (struct run_options){c->version, c->db, .room = REPLY_MAX, .ticket = c->ticket,
-                                .writer = seat_writer(c->node->identity.node, c->id)};
+    return (struct eval_options){c->version, c->db, .reply_credit = REPLY_MAX, .user_id = c->user_id,
+                                .writer = replica_writer_id(c->node->identity.node, c->id)};
 }
 
 /* READONLY: a replica here answers, if it is known to be no staler than the client allows, and has
  * all that the client was told, or wrote. */
-static bool answer_stale(struct client *c, const struct command *cmd, const struct cmd_args *a,
+static bool try_follower_read(struct client *c, const struct command *cmd, const struct cmd_args *a,
                          struct group *g, int32_t slot)
 {
-    size_t before = c->held.size;
+    size_t before = c->reply_buf.size;
     bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
                group_has_slot(g, slot);
     if (!may || group_staleness(g) > c->lag_max_ms * MS) return false;
-    if (!client_may_read(c, g) || !txn_may_read(g, cmd, a)) return false;
+    if (!client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a)) return false;
     /* Its leader may hold for a cut what is here already. */
-    if (c->node->now < g->stale_after && !MUTANT(MUTANT_CUT_STALE)) return false;
+    if (c->node->now < g->follower_reads_after && !MUTANT(MUTANT_FREEZE_ALLOWS_FOLLOWER_READS)) return false;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
-    bool done = seat_run_stale(g, cmd, a, options_of(c), &c->held);
+    bool done = replica_follower_read(g, cmd, a, options_of(c), &c->reply_buf);
     crash_note_pop(&note);
     if (!done) return false;
-    c->node->stats.reads_stale++;
-    client_answer(c, HOLD_NONE, before);
+    c->node->stats.follower_reads++;
+    client_queue_reply(c, BARRIER_NONE, before);
     return true;
 }
 
@@ -133,66 +133,66 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
                     struct group *g, int32_t slot)
 {
     struct node *n = c->node;
-    struct reply out = {&c->held, c->version};
-    size_t before = c->held.size;
-    struct hold hold;
+    struct reply out = {&c->reply_buf, c->version};
+    size_t before = c->reply_buf.size;
+    struct reply_barrier barrier;
     uint64_t ms;
 
-    struct run_options options = options_of(c);
-    options.brief = slice_is_over(n);
+    struct eval_options options = options_of(c);
+    options.cheap_only = slice_is_over(n);
     bool refused =
-        cmd->kind == CMD_IS_BATCH && !budget_left(n); /* EXEC has passed as a local one */
-    bool served = !refused && group_begins(g) && slice_admits(n, cmd) && group_has_slot(g, slot) &&
+        cmd->kind == CMD_IS_BATCH && !budget_available(n); /* EXEC has passed as a local one */
+    bool served = !refused && group_accepts_commands(g) && slice_admits(n, cmd) && group_has_slot(g, slot) &&
                   (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
                   txn_may_run(g, cmd, a, n->now, NULL);
-    bool overtakes = c->async && c->async_epoch != n->leader_epoch;
-    bool waits = await_time(cmd, a, &ms); /* perhaps: then nothing behind it is done before */
+    bool overtakes = c->request_count && c->request_epoch != n->leader_epoch;
+    bool waits = blocking_timeout(cmd, a, &ms); /* perhaps: then nothing behind it is done before */
     if (!served || overtakes || waits) {
-        if (!waits && answer_stale(c, cmd, a, g, slot)) return;
+        if (!waits && try_follower_read(c, cmd, a, g, slot)) return;
         bool may_move = cmd->first > 0 && slot >= 0 && !group_serves(g);
         if (may_move && dispatch_moved(c, g, (uint16_t)slot)) return;
-        if (waits && c->idles && block_first(c, cmd, a)) return;
+        if (waits && c->expects_to_block && blocked_wait_first(c, cmd, a)) return;
         struct request *r = dispatch_later(c, cmd, a, g, slot, false);
-        if (waits) c->barrier = r;
+        if (waits) c->pipeline_blocker = r;
         return;
     }
     if (cmd->kind == CMD_IS_ONCE) {
-        dispatch_kept(c, cmd, a, g, slot);
+        dispatch_idempotent(c, cmd, a, g, slot);
         return;
     }
-    if (ahead_string(cmd, a).size) {
+    if (staged_string_arg(cmd, a).size) {
         (void)dispatch_later(c, cmd, a, g, slot, false);
         return;
     }
-    if (seat_refuses_full(n, cmd, a)) {
+    if (replica_rejects_disk_full(n, cmd, a)) {
         n->stats.refused_full++;
-        reply_error(&out, TEXT_FULL);
-        client_answer(c, HOLD_NONE, before);
+        reply_error(&out, ERR_DISK_FULL);
+        client_queue_reply(c, BARRIER_NONE, before);
         return;
     }
-    if (cmd->flags & CMD_WRITE) client_wrote(c, g->id);
+    if (cmd->flags & CMD_WRITE) client_note_write(c, g->id);
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
-    enum ran ran = seat_run(g, cmd, a, options, &c->held, &hold);
+    enum eval_result ran = replica_evaluate(g, cmd, a, options, &c->reply_buf, &barrier);
     crash_note_pop(&note);
     switch (ran) {
-    case RAN_DONE:
-        if (n->view.notices.size)
-            answer_with_notices(make_request(c, cmd, a, g, slot), hold, before);
+    case EVAL_DONE:
+        if (n->view.messages.size)
+            reply_with_messages(make_request(c, cmd, a, g, slot), barrier, before);
         else
-            client_answer_ran(c, hold, before, cmd, a, slot);
-        client_asked(c, g->id);
+            client_queue_evaluated(c, barrier, before, cmd, a, slot);
+        client_note_pending_group(c, g->id);
         break;
-    case RAN_MISSED: (void)dispatch_later(c, cmd, a, g, slot, true); break;
-    case RAN_LATER:
-    case RAN_LOCKED: (void)dispatch_later(c, cmd, a, g, slot, false); break;
-    case RAN_WAITS:
-    case RAN_LARGE: break; /* it has all the room there is; and only nodes ask for a word */
-    case RAN_LONG:
+    case EVAL_CACHE_MISS: (void)dispatch_later(c, cmd, a, g, slot, true); break;
+    case EVAL_RETRY_LATER:
+    case EVAL_LOCKED: (void)dispatch_later(c, cmd, a, g, slot, false); break;
+    case EVAL_BLOCKED:
+    case EVAL_NEEDS_CREDIT: break; /* it has all the room there is; and only nodes ask for a word */
+    case EVAL_LONG_RUNNING:
         (void)dispatch_later(c, cmd, a, g, slot, false);
-        c->barrier->lengthy = !options.brief;
+        c->pipeline_blocker->long_running = !options.cheap_only;
         break;
-    case RAN_FOREIGN: script_note_abroad(n, cmd, a, true); txn_begin(c, cmd, a, false);
+    case EVAL_CROSS_GROUP: script_note_cross_group(n, cmd, a, true); txn_begin(c, cmd, a, false);
     }
 }
 
@@ -201,26 +201,26 @@ void dispatch_keyed(struct client *c, const struct command *cmd, const struct cm
 {
     int32_t slot;
     struct group *g = route_group(c, cmd, a, &slot, out);
-    if (slot == SLOT_SEVERAL && !traced && block_first(c, cmd, a)) return;
-    if (slot == SLOT_SEVERAL)
+    if (slot == SLOT_CROSS_GROUP && !traced && blocked_wait_first(c, cmd, a)) return;
+    if (slot == SLOT_CROSS_GROUP)
         txn_begin(c, cmd, a, traced);
     else if (g)
         (traced ? dispatch_traced : dispatch_group)(c, cmd, a, g, slot);
 }
 
-void dispatch_again(struct request *r)
+void dispatch_retry(struct request *r)
 {
     struct node *n = r->node;
     const struct group *g = route_keys(n, r->command, &r->args, &r->slot);
-    client_begins_again(r->client, r);
-    r->sent = r->begun = r->refused = r->given_up = r->doubt = r->barred = r->lengthy = false;
+    client_restart_timing(r->client, r);
+    r->sent = r->begun = r->refused = r->gave_up = r->maybe_executed = r->lock_blocked = r->long_running = false;
     r->misses = 0;
     r->age = 0;
-    r->hold = HOLD_NONE;
-    request_until(r, n->now + REQUEST_DEADLINE);
-    request_rests(r, false);
+    r->barrier = BARRIER_NONE;
+    request_set_deadline(r, n->now + REQUEST_DEADLINE);
+    request_set_parked(r, false);
     if (!g) {
-        txn_take_over(r);
+        txn_from_request(r);
         return;
     }
     r->keyed = true;
@@ -234,6 +234,6 @@ void dispatch_traced(struct client *c, const struct command *cmd, const struct c
     r->traced = true;
     r->began = io_now(c->node->io);
     request_wait(r, g);
-    c->barrier = r;
-    group_signal(g, CAUSE_ANY);
+    c->pipeline_blocker = r;
+    group_signal(g, WAIT_ANY_REASON);
 }

@@ -7,12 +7,12 @@
 
 #define HEAD_MAX     8192
 #define SCRAPERS_MAX 64 /* that have not asked yet: then the oldest goes */
-#define ASK_WITHIN   (5000 * MS)
+#define REQUEST_TIMEOUT_NS   (5000 * MS)
 
 struct scraper {
     struct list link;
     struct io_conn *conn;
-    uint64_t came;
+    uint64_t connected_at;
 };
 
 static void closed(void *ctx, struct io_conn *conn, int error)
@@ -23,7 +23,7 @@ static void closed(void *ctx, struct io_conn *conn, int error)
     mem_free(s);
 }
 
-static void hang_up(struct io_conn *conn, bool flush)
+static void close_connection(struct io_conn *conn, bool flush)
 {
     closed(NULL, conn, 0);
     io_conn_close(conn, flush);
@@ -31,7 +31,7 @@ static void hang_up(struct io_conn *conn, bool flush)
 
 static struct scraper *oldest(const struct node *n)
 {
-    return list_empty(&n->scrapers) ? NULL : LIST_OF(n->scrapers.next, struct scraper, link);
+    return list_empty(&n->http_clients) ? NULL : LIST_OF(n->http_clients.next, struct scraper, link);
 }
 
 static void opened(void *ctx, struct io_conn *conn)
@@ -39,11 +39,11 @@ static void opened(void *ctx, struct io_conn *conn)
     struct node *n = ctx;
     struct scraper *s = mem_alloc(sizeof *s);
     int count = 0;
-    node_begin(n);
-    for (struct list *l = n->scrapers.next; l != &n->scrapers; l = l->next) count++;
-    if (count == SCRAPERS_MAX) hang_up(oldest(n)->conn, false);
-    *s = (struct scraper){.conn = conn, .came = n->now};
-    list_push(&n->scrapers, &s->link);
+    node_begin_event(n);
+    for (struct list *l = n->http_clients.next; l != &n->http_clients; l = l->next) count++;
+    if (count == SCRAPERS_MAX) close_connection(oldest(n)->conn, false);
+    *s = (struct scraper){.conn = conn, .connected_at = n->now};
+    list_push(&n->http_clients, &s->link);
     io_conn_set_user(conn, s);
     io_conn_set_limit(conn, HEAD_MAX);
 }
@@ -54,7 +54,7 @@ static const struct user *user_of(struct node *n, const struct io_conn *conn, co
     static const char field[] = "\r\nauthorization: basic ";
     const char *at = strcasestr(head, field), *error;
     char pair[HEAD_MAX] = "";
-    if (!at) return auth_unasked(n, conn);
+    if (!at) return auth_implicit_user(n, conn);
     at += strlen(field);
     int size = EVP_DecodeBlock((uint8_t *)pair, (const uint8_t *)at, (int)strcspn(at, "\r"));
     const char *colon = size > 0 ? strchr(pair, ':') : NULL;
@@ -63,25 +63,25 @@ static const struct user *user_of(struct node *n, const struct io_conn *conn, co
                  : NULL;
 }
 
-static bool asks_for(const char *head, const char *path)
+static bool is_path(const char *head, const char *path)
 {
     return bytes_equal(bytes_of(head + 4, strcspn(head + 4, " ?")), bytes_str(path));
 }
 
 /* Returns the status. A node is ready if some group is served: one group that is down must not take
  * all nodes from a balancer. */
-static const char *answer(struct node *n, const struct io_conn *conn, const char *head,
+static const char *handle_request(struct node *n, const struct io_conn *conn, const char *head,
                           struct buf *body)
 {
     if (strncmp(head, "GET ", 4) != 0) return "501 Not Implemented";
-    if (asks_for(head, "/healthz")) return "200 OK";
-    if (asks_for(head, "/readyz"))
-        return n->taking_part && !n->stopping && cluster_serves(n) ? "200 OK"
+    if (is_path(head, "/healthz")) return "200 OK";
+    if (is_path(head, "/readyz"))
+        return n->active && !n->stopping && cluster_has_any_leader(n) ? "200 OK"
                                                                    : "503 Service Unavailable";
-    if (!asks_for(head, "/metrics")) return "404 Not Found";
-    const struct user *u = auth_protects(n, conn) ? NULL : user_of(n, conn, head);
+    if (!is_path(head, "/metrics")) return "404 Not Found";
+    const struct user *u = auth_protected_mode_rejects(n, conn) ? NULL : user_of(n, conn, head);
     if (!u) return "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"synod\"";
-    if (user_judge(u, command_named("info"), &(struct cmd_args){0}, 0).kind) return "403 Forbidden";
+    if (user_check_command(u, command_named("info"), &(struct cmd_args){0}, 0).kind) return "403 Forbidden";
     metrics_put(n, body);
     return "200 OK";
 }
@@ -91,11 +91,11 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
     struct node *n = ctx;
     struct buf body = {0};
     if (!memmem(in.data, in.size, "\r\n\r\n", 4)) return 0;
-    node_begin(n);
-    io_doing(n->io, "answering HTTP", UINT32_MAX);
+    node_begin_event(n);
+    io_set_activity(n->io, "answering HTTP", UINT32_MAX);
     struct buf head = buf_copy(bytes_of(in.data, in.size < HEAD_MAX ? in.size : HEAD_MAX));
     buf_u8(&head, 0);
-    const char *status = answer(n, conn, (const char *)head.data, &body);
+    const char *status = handle_request(n, conn, (const char *)head.data, &body);
     if (!body.size) buf_printf(&body, "%.*s\n", (int)strcspn(status, "\r"), status);
     buf_printf(io_conn_out(conn),
                "HTTP/1.1 %s\r\nContent-Type: text/plain; version=0.0.4\r\n"
@@ -103,19 +103,19 @@ static size_t data(void *ctx, struct io_conn *conn, struct bytes in)
                status, body.size);
     buf_append_bytes(io_conn_out(conn), buf_bytes(&body));
     buf_deinit(&head), buf_deinit(&body);
-    hang_up(conn, true);
+    close_connection(conn, true);
     return in.size;
 }
 
 const struct io_handler http_handler = {.opened = opened, .data = data, .closed = closed};
 
-void http_look(struct node *n)
+void http_tick(struct node *n)
 {
-    while (oldest(n) && node_due(n, oldest(n)->came + ASK_WITHIN)) hang_up(oldest(n)->conn, false);
+    while (oldest(n) && node_due(n, oldest(n)->connected_at + REQUEST_TIMEOUT_NS)) close_connection(oldest(n)->conn, false);
 }
 
 void http_free(struct node *n)
 {
     if (n->http_listener) io_unlisten(n->io, n->http_listener);
-    while (oldest(n)) hang_up(oldest(n)->conn, false);
+    while (oldest(n)) close_connection(oldest(n)->conn, false);
 }

@@ -6,7 +6,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/script.h"
 
-static void once_send(struct client *c, struct bytes token, const struct cmd_args *request,
+static void send_with_token(struct client *c, struct bytes token, const struct cmd_args *request,
                       struct reply *out)
 {
     struct cmd_args a = {mem_alloc((3 + request->count) * sizeof(struct bytes)),
@@ -17,16 +17,16 @@ static void once_send(struct client *c, struct bytes token, const struct cmd_arg
     mem_free(a.v);
 }
 
-void once_ask(struct client *c, const struct cmd_args *a, struct reply *out)
+void idempotency_dispatch(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     struct cmd_args request = {a->v + 2, a->count - 2};
     const struct command *cmd = command_find(&request, NULL);
     if (cmd->kind == CMD_IS_EXEC)
-        multi_end_exec(c, false, a->v[1], out);
+        multi_send_exec(c, false, a->v[1], out);
     else if (cmd->kind == CMD_IS_COMMIT)
-        session_commit(c, cmd, &request, a->v[1], out);
-    else if (once_takes(cmd))
-        once_send(c, a->v[1], &request, out);
+        txn_session_commit(c, cmd, &request, a->v[1], out);
+    else if (idempotency_accepts(cmd))
+        send_with_token(c, a->v[1], &request, out);
     else
         dispatch_keyed(c, cmd, &request, false, out);
 }

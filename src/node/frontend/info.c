@@ -23,7 +23,7 @@ static void info_server(struct node *n, struct buf *out)
                "redis_version:7.2.0\r\nsynod_version:" SYNOD_VERSION
                "\r\nredis_mode:%s\r\nos:Linux\r\narch_"
                "bits:64\r\n",
-               ring_is_cluster(n) ? "cluster" : "standalone");
+               node_has_peers(n) ? "cluster" : "standalone");
     buf_printf(out,
                "multiplexing_api:%s\r\nprocess_id:%ld\r\nrun_id:%s\r\ntcp_port:%s\r\nserver_time_"
                "usec:%lld\r\n",
@@ -34,18 +34,18 @@ static void info_server(struct node *n, struct buf *out)
                "id:%016llx\r\n",
                (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
                (unsigned long long)n->identity.cluster);
-    buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_level(n), node_level_max(n));
-    if (n->outside.certificate_ends_s)
-        buf_printf(out, "tls_certificate_ends:%lld\r\n", (long long)n->outside.certificate_ends_s);
+    buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_cluster_version(n), node_cluster_version_max(n));
+    if (n->host_info.certificate_expiry_s)
+        buf_printf(out, "tls_certificate_ends:%lld\r\n", (long long)n->host_info.certificate_expiry_s);
     buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n", n->config.audit != NULL,
-               (unsigned long long)n->outside.audit_lost);
-    buf_printf(out, "clock_wrong_ms:%lld\r\n", (long long)clock_wrong_ms(&n->clock));
+               (unsigned long long)n->host_info.audit_lost_bytes);
+    buf_printf(out, "clock_wrong_ms:%lld\r\n", (long long)clock_correction_ms(&n->clock));
 }
 
 static void info_clients(struct node *n, struct buf *out)
 {
     buf_printf(out, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
-               n->client_count, n->config.clients_max, n->held_back + n->blocked_count);
+               n->client_count, n->config.clients_max, n->deferred_clients + n->blocked_count);
     const struct tracking *t = n->tracking;
     buf_printf(out,
                "tracking_clients:%zu\r\ntracking_total_keys:%zu\r\ntracking_total_items:%llu\r\n"
@@ -56,24 +56,24 @@ static void info_clients(struct node *n, struct buf *out)
 
 uint64_t info_memory_bytes(struct node *n)
 {
-    return n->config.resident ? n->config.resident(n->config.ctx, UINT64_MAX) : 0;
+    return n->config.resident_bytes ? n->config.resident_bytes(n->config.ctx, UINT64_MAX) : 0;
 }
 
 static void info_memory(struct node *n, struct buf *out)
 {
-    size_t recent = 0;
+    size_t memtable_bytes = 0;
     uint64_t memory = info_memory_bytes(n), peak = memory;
     struct rusage u;
     if (!getrusage(RUSAGE_SELF, &u)) peak = (uint64_t)u.ru_maxrss * 1024;
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->shard) recent += space_memory(n->group[i]->shard->space);
+        if (n->group[i]->shard) memtable_bytes += layers_memory(n->group[i]->shard->layers);
     buf_printf(out,
                "used_memory:%llu\r\nused_memory_human:%.2fM\r\nused_memory_rss:%llu\r\nused_memory_"
                "peak:%llu\r\nnode_"
                "memory_budget:%llu\r\nrecent_bytes:%zu\r\nrecent_limit:%zu\r\n",
                (unsigned long long)memory, (double)memory / 1048576.0, (unsigned long long)memory,
-               (unsigned long long)peak, (unsigned long long)n->config.budget_bytes, recent,
-               n->config.memory_bytes);
+               (unsigned long long)peak, (unsigned long long)n->config.budget_bytes, memtable_bytes,
+               n->config.memtable_bytes);
     buf_printf(
         out, "used_memory_vm_eval:%zu\r\nnumber_of_cached_scripts:%u\r\nnumber_of_functions:%u\r\n",
         script_engine_memory(n->scripts.engine), script_engine_count(n->scripts.engine),
@@ -84,12 +84,12 @@ static void info_memory(struct node *n, struct buf *out)
 
 static void info_persistence(struct node *n, struct buf *out)
 {
-    struct log_stats s;
-    log_stats(n->log, &s);
+    struct wal_stats s;
+    wal_stats(n->wal, &s);
     buf_printf(out,
                "loading:%d\r\naof_enabled:1\r\nrdb_changes_since_last_save:0\r\nrdb_bgsave_in_"
                "progress:0\r\naof_last_write_status:ok\r\n",
-               !n->taking_part); /* ioredis waits for 0 */
+               !n->active); /* ioredis waits for 0 */
     buf_printf(out,
                "log_records:%llu\r\nlog_bytes:%llu\r\nlog_writes:%llu\r\nlog_segments:%llu\r\nlog_"
                "segment_bytes:%llu\r\nlog_recycled:%llu\r\n",
@@ -100,26 +100,26 @@ static void info_persistence(struct node *n, struct buf *out)
                "log_write_us_avg:%llu\r\nlog_write_us_max:%llu\r\nlog_full:%d\r\n"
                "log_reserve_bytes:%llu\r\n",
                (unsigned long long)(s.writes ? s.write_ns_total / s.writes / 1000 : 0),
-               (unsigned long long)s.write_ns_max / 1000, n->log_full,
+               (unsigned long long)s.write_ns_max / 1000, n->wal_full,
                (unsigned long long)s.reserve_bytes);
     buf_printf(out, "log_write_us:%llu\r\ndisk_free_bytes:%lld\r\n",
-               (unsigned long long)s.write_ns_total / 1000, (long long)io_room(n->io));
+               (unsigned long long)s.write_ns_total / 1000, (long long)io_disk_free_bytes(n->io));
     if (n->config.engine) n->config.engine->ops->stats(n->config.engine, out);
 }
 
 static void info_commandstats(struct node *n, struct buf *out)
 {
-    usage_put_commands(n, out);
+    command_stats_put_commands(n, out);
 }
 
 static void info_latencystats(struct node *n, struct buf *out)
 {
-    usage_put_latencies(n, out);
+    command_stats_put_latencies(n, out);
 }
 
 static void info_errorstats(struct node *n, struct buf *out)
 {
-    usage_put_errors(n, out);
+    command_stats_put_errors(n, out);
 }
 
 static void info_overload(const struct node *n, struct buf *out)
@@ -150,7 +150,7 @@ static void info_stats(struct node *n, struct buf *out)
                "rejected_connections:%llu\r\nclients_closed_unread:%llu\r\ncommands_evaluated:%"
                "llu\r\ncommands_forwarded:%"
                "llu\r\ncommands_for_peers:%llu\r\nread_misses:%llu\r\n",
-               (unsigned long long)s->rejected, (unsigned long long)s->stuck,
+               (unsigned long long)s->rejected, (unsigned long long)s->slow_clients_closed,
                (unsigned long long)s->evaluated, (unsigned long long)s->forwarded,
                (unsigned long long)s->forwarded_in, (unsigned long long)s->misses);
     buf_printf(out,
@@ -166,25 +166,25 @@ static void info_stats(struct node *n, struct buf *out)
                (unsigned long long)s->not_done, (unsigned long long)s->unknown,
                (unsigned long long)s->refused_full, (unsigned long long)s->bad_frames,
                (unsigned long long)s->learned, (unsigned long long)s->snapshots_sent,
-               (unsigned long long)s->snapshots_taken, (unsigned long long)s->reads_stale,
+               (unsigned long long)s->snapshots_received, (unsigned long long)s->follower_reads,
                (unsigned long long)s->refused_memory);
     buf_printf(out,
                "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\nexpired_keys:%llu\r\n"
                "total_error_replies:%llu\r\ntotal_net_output_bytes:%llu\r\n",
                (unsigned long long)s->keys_found, (unsigned long long)s->keys_absent,
-               (unsigned long long)s->expired, (unsigned long long)n->usage.errors,
+               (unsigned long long)s->expired, (unsigned long long)n->command_stats.errors,
                (unsigned long long)s->net_out);
     buf_printf(out, "expiry_prefetches:%llu\r\n", (unsigned long long)s->expiry_prefetches);
     static const char *const denied[] = {"", "cmd", "db", "key", "channel", "auth"};
     for (int i = DENIED_COMMAND; i <= DENIED_AUTH; i++)
         buf_printf(out, "acl_access_denied_%s:%llu\r\n", denied[i],
                    (unsigned long long)s->denied[i]);
-    const struct post *post = n->post;
+    const struct pubsub_bus *bus = n->pubsub;
     buf_printf(out,
                "pubsub_channels:%u\r\npubsub_patterns:%u\r\npubsubshard_channels:%u\r\npubsub_"
                "dropped:%llu\r\n",
-               post->used[TOPIC_CHANNEL], post->used[TOPIC_PATTERN], post->used[TOPIC_SHARD],
-               (unsigned long long)post->dropped);
+               bus->used[TOPIC_CHANNEL], bus->used[TOPIC_PATTERN], bus->used[TOPIC_SHARD],
+               (unsigned long long)bus->dropped);
     buf_append_bytes(out, BYTES("evicted_keys:0\r\nevicted_clients:0\r\n"
                                 "latest_fork_usec:0\r\ntotal_forks:0\r\n"
                                 "sync_full:0\r\nsync_partial_ok:0\r\nsync_partial_err:0\r\n"));
@@ -209,17 +209,17 @@ static long long staleness_ms(struct group *g)
 
 static void info_replication(struct node *n, struct buf *out)
 {
-    uint32_t leads = 0, here = 0, followers = 0, doubted = 0, lone = 0;
+    uint32_t leads = 0, here = 0, followers = 0, suspect = 0, without_source = 0;
     uint64_t follower_bits = 0, offset = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         here += g->px != NULL;
         leads += g->leading;
-        doubted += g->doubt != GROUP_SURE;
-        lone += g->doubt && g->lone;
+        suspect += g->suspect != REPLICA_HEALTHY;
+        without_source += g->suspect && g->no_successor;
         offset += g->leading ? paxos_chosen(g->px) : 0;
         for (int m = 0; m < g->config.count && g->leading; m++)
-            if (ring_node_heard(n, g->config.member[m].node))
+            if (node_is_reachable(n, g->config.member[m].node))
                 follower_bits |= 1ull << g->config.member[m].node;
     }
     follower_bits &= ~(1ull << n->identity.node);
@@ -229,7 +229,7 @@ static void info_replication(struct node *n, struct buf *out)
                "llu\r\ngroups_here:%u\r\n"
                "groups_led:%u\r\nreplicas_wanted:%u\r\n",
                followers, n->run_id, (unsigned long long)offset, here, leads, n->ring.replicas);
-    buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", doubted, lone);
+    buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", suspect, without_source);
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (g->px && g->shard)
@@ -253,17 +253,17 @@ static void info_cpu(struct node *n, struct buf *out)
 
 static void info_cluster(struct node *n, struct buf *out)
 {
-    uint32_t nodes = 0, groups = 0, silent = 0;
-    for (uint16_t i = 1; i <= n->node_max; i++)
-        if (ring_shows(n, i)) nodes++, silent += !ring_node_heard(n, i);
+    uint32_t nodes = 0, groups = 0, unreachable = 0;
+    for (uint16_t i = 1; i <= n->node_id_max; i++)
+        if (node_is_member(n, i)) nodes++, unreachable += !node_is_reachable(n, i);
     for (uint32_t i = 0; i < n->group_count; i++)
         groups += n->group[i]->row.state == RING_GROUP_SERVING;
     buf_printf(out,
                "cluster_enabled:%d\r\ncluster_nodes:%u\r\ncluster_groups:%u\r\n"
                "cluster_map_epoch:%llu\r\n",
-               ring_is_cluster(n), nodes, groups, (unsigned long long)n->ring.epoch);
-    buf_printf(out, "cluster_nodes_silent:%u\r\ncluster_groups_without_leader:%u\r\n", silent,
-               cluster_leaderless(n));
+               node_has_peers(n), nodes, groups, (unsigned long long)n->ring.epoch);
+    buf_printf(out, "cluster_nodes_silent:%u\r\ncluster_groups_without_leader:%u\r\n", unreachable,
+               cluster_leaderless_groups(n));
 }
 
 static void info_keyspace(struct node *n, struct buf *out)
@@ -271,12 +271,12 @@ static void info_keyspace(struct node *n, struct buf *out)
     int64_t keys[KEYS_DATABASES] = {0};
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct shard *s = n->group[i]->shard;
-        for (uint8_t db = 0; s && db < s->tally.dbs; db++) keys[db] += s->tally.db[db].keys;
+        for (uint8_t db = 0; s && db < s->key_counts.dbs; db++) keys[db] += s->key_counts.db[db].keys;
     }
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (keys[db])
             buf_printf(out, "db%d:keys=%lld,expires=%.0f,avg_ttl=%.0f\r\n", db, (long long)keys[db],
-                       census_of(n, db)->share * (double)keys[db], census_of(n, db)->ttl_ms);
+                       expiry_stats_get(n, db)->share * (double)keys[db], expiry_stats_get(n, db)->ttl_ms);
 }
 
 /* For snapshots: attempts at cuts that this node coordinated; how long groups that it leads were
@@ -288,9 +288,9 @@ static void info_snapshots(struct node *n, struct buf *out)
         out,
         "snapshot_cuts_made:%llu\r\nsnapshot_cuts_void:%llu\r\nsnapshot_hold_last_us:%llu\r\n"
         "snapshot_hold_max_us:%llu\r\nsnapshot_states_kept:%u\r\n",
-        (unsigned long long)s->cuts_made, (unsigned long long)s->cuts_void,
-        (unsigned long long)(s->hold_last_ns / 1000), (unsigned long long)(s->hold_max_ns / 1000),
-        n->pins);
+        (unsigned long long)s->db_snapshots_created, (unsigned long long)s->db_snapshots_aborted,
+        (unsigned long long)(s->freeze_last_ns / 1000), (unsigned long long)(s->freeze_max_ns / 1000),
+        n->pin_count);
 }
 
 static unsigned long long ppm(uint64_t used, uint64_t limit)
@@ -329,24 +329,24 @@ static void info_jobs(struct node *n, struct buf *out)
                tasks_slots(n), load.running, load.waiting, (unsigned long long)load.output_bytes);
 }
 
-static void turn_put(struct buf *out, const char *name, const struct io_turn *t)
+static void put_iteration(struct buf *out, const char *name, const struct io_iteration *t)
 {
     buf_printf(out, "turn_%s_us:%llu\r\nturn_%s_cpu_us:%llu\r\nturn_%s_did:%s", name,
                (unsigned long long)t->ns / 1000, name, (unsigned long long)t->cpu_ns / 1000, name,
-               t->what ? t->what : "");
-    if (t->what && t->group != UINT32_MAX) buf_printf(out, " (group %u)", t->group);
+               t->activity ? t->activity : "");
+    if (t->activity && t->group != UINT32_MAX) buf_printf(out, " (group %u)", t->group);
     buf_append_bytes(out, BYTES("\r\n"));
 }
 
 /* Turns of the node's one thread: while one lasts nobody is answered, other nodes included. */
-static void info_turns(struct node *n, struct buf *out)
+static void info_event_loop(struct node *n, struct buf *out)
 {
-    struct io_turns t;
-    io_turns(n->io, &t);
+    struct io_loop_stats t;
+    io_get_loop_stats(n->io, &t);
     buf_printf(out, "turns_over_10ms:%llu\r\ncommands_on_other_threads:%llu\r\n",
-               (unsigned long long)t.count, (unsigned long long)n->stats.away);
-    turn_put(out, "longest", &t.longest);
-    turn_put(out, "lately", &t.lately);
+               (unsigned long long)t.stall_count, (unsigned long long)n->stats.offloaded);
+    put_iteration(out, "longest", &t.longest);
+    put_iteration(out, "lately", &t.longest_recent);
 }
 
 static const struct {
@@ -363,7 +363,7 @@ static const struct {
     {"commandstats", "Commandstats", info_commandstats},
     {"latencystats", "Latencystats", info_latencystats},
     {"errorstats", "Errorstats", info_errorstats},
-    {"turns", "Turns", info_turns},
+    {"turns", "Turns", info_event_loop},
     {"cluster", "Cluster", info_cluster},
     {"snapshots", "Snapshots", info_snapshots},
     {"jobs", "Jobs", info_jobs},

@@ -93,8 +93,8 @@ static void put_groups(struct node *n, struct buf *out)
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         if (!g->leading) continue;
-        for (uint8_t db = 0; db < g->shard->tally.dbs; db++)
-            keys[db] += g->shard->tally.db[db].keys;
+        for (uint8_t db = 0; db < g->shard->key_counts.dbs; db++)
+            keys[db] += g->shard->key_counts.db[db].keys;
         buf_printf(out, "synod_group_commands_total{group=\"%u\",slots=\"%u-%u\"} %llu\n", i,
                    g->slot_lo, g->slot_hi - 1, (unsigned long long)g->load);
     }
@@ -105,7 +105,7 @@ static void put_groups(struct node *n, struct buf *out)
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (!db || keys[db])
             buf_printf(out, "redis_db_keys_expiring{db=\"db%d\"} %.0f\n", db,
-                       keys[db] ? census_of(n, db)->share * (double)keys[db] : 0);
+                       keys[db] ? expiry_stats_get(n, db)->share * (double)keys[db] : 0);
 }
 
 void metrics_put(struct node *n, struct buf *out)
@@ -114,10 +114,10 @@ void metrics_put(struct node *n, struct buf *out)
     info_put(n, &(struct cmd_args){.count = 1}, &info);
     buf_u8(&info, 0);
     metrics_head(out, "redis_up", "gauge", "It takes part in its cluster.");
-    buf_printf(out, "redis_up %d\n", n->taking_part);
+    buf_printf(out, "redis_up %d\n", n->active);
     for (size_t i = 0; i < sizeof metrics / sizeof *metrics; i++)
         put_field(&metrics[i], (const char *)info.data, out);
     buf_deinit(&info);
     put_groups(n, out);
-    usage_put_metrics(n, out);
+    command_stats_put_metrics(n, out);
 }

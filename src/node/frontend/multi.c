@@ -16,10 +16,10 @@
 #define GROWTH_MAX   (8u << 20)  /* bytes that replies of this node may add to them */
 #define COUNT_MAX    (RESP_ARGS_MAX - 3)
 #define WATCH_MAX    (4u << 20) /* bytes of what a connection watches: they travel with its EXEC */
-#define WATCH_OF_KEY 32         /* at most, without the key itself (redis/command/multi.h) */
+#define WATCH_OVERHEAD_BYTES 32         /* at most, without the key itself (redis/command/multi.h) */
 
 struct multi {
-    bool on, broken; /* broken: a command was refused, so EXEC will be */
+    bool active, failed; /* broken: a command was refused, so EXEC will be */
     uint32_t flags;  /* of all commands, or'ed */
     bool selects;
     uint8_t selected; /* by the last SELECT among them */
@@ -36,7 +36,7 @@ static struct multi *multi_of(struct client *c)
 
 uint32_t multi_flags(const struct client *c)
 {
-    return c->multi && c->multi->on ? c->multi->flags : 0;
+    return c->multi && c->multi->active ? c->multi->flags : 0;
 }
 
 uint8_t multi_database(const struct client *c)
@@ -44,9 +44,9 @@ uint8_t multi_database(const struct client *c)
     return c->multi && c->multi->selects ? c->multi->selected : c->db;
 }
 
-bool multi_any(const struct client *c)
+bool multi_is_active(const struct client *c)
 {
-    return c->multi && (c->multi->on || c->multi->watches.size);
+    return c->multi && (c->multi->active || c->multi->watches.size);
 }
 
 void multi_free(struct client *c)
@@ -60,14 +60,14 @@ void multi_free(struct client *c)
 
 int64_t multi_count(const struct client *c)
 {
-    return c->multi && c->multi->on ? (int64_t)c->multi->count : -1;
+    return c->multi && c->multi->active ? (int64_t)c->multi->count : -1;
 }
 
 /* ---- queueing ---- */
 
-void multi_break(struct client *c)
+void multi_mark_failed(struct client *c)
 {
-    if (c->multi && c->multi->on) c->multi->broken = true;
+    if (c->multi && c->multi->active) c->multi->failed = true;
 }
 
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -75,19 +75,19 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 {
     struct multi *m = c->multi;
     struct buf item = {0};
-    if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_named(a), out))
-        return multi_break(c);
-    if (cmd->kind == CMD_IS_SELECT) m->selects = true, m->selected = (uint8_t)database_named(a);
+    if (cmd->kind == CMD_IS_SELECT && !client_may_select(c, database_of_select(a), out))
+        return multi_mark_failed(c);
+    if (cmd->kind == CMD_IS_SELECT) m->selects = true, m->selected = (uint8_t)database_of_select(a);
     multi_put_command(&item, a);
     bool fits = m->count < COUNT_MAX && m->items.size + item.size <= ITEMS_MAX;
     if (fits) {
         buf_blob(&m->items, buf_bytes(&item));
         m->count++;
         m->flags |= cmd->flags;
-        if (cmd->kind == CMD_IS_FCALL || dispatch_pauses(c->node, cmd, a)) m->flags |= CMD_PAUSED;
+        if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a)) m->flags |= CMD_PAUSED;
         reply_simple(out, "QUEUED");
     } else {
-        m->broken = true;
+        m->failed = true;
         reply_errorf(out, "ERR a transaction is at most %u commands of %u MiB together", COUNT_MAX,
                      ITEMS_MAX >> 20);
     }
@@ -96,19 +96,19 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
 
 /* ---- the commands ---- */
 
-static void multi_end(struct multi *m)
+static void multi_reset(struct multi *m)
 {
-    m->on = m->broken = m->selects = false;
+    m->active = m->failed = m->selects = false;
     m->flags = 0;
     m->count = 0;
     buf_deinit(&m->items);
     buf_deinit(&m->watches);
 }
 
-bool multi_ends_badly(struct client *c, const struct cmd_args *a, struct reply *out)
+bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     if (a->count == 1) return false;
-    if (c->multi) multi_end(c->multi);
+    if (c->multi) multi_reset(c->multi);
     reply_error(out, "EXECABORT Transaction discarded because of: wrong number of arguments for "
                      "'exec' command");
     return true;
@@ -117,21 +117,21 @@ bool multi_ends_badly(struct client *c, const struct cmd_args *a, struct reply *
 void multi_begin(struct client *c, struct reply *out)
 {
     struct multi *m = multi_of(c);
-    if (m->on) {
+    if (m->active) {
         reply_error(out, "ERR MULTI calls can not be nested");
         return;
     }
-    m->on = true;
+    m->active = true;
     reply_ok(out);
 }
 
 void multi_discard(struct client *c, struct reply *out)
 {
-    if (!c->multi || !c->multi->on) {
+    if (!c->multi || !c->multi->active) {
         reply_error(out, "ERR DISCARD without MULTI");
         return;
     }
-    multi_end(c->multi);
+    multi_reset(c->multi);
     reply_ok(out);
 }
 
@@ -143,14 +143,14 @@ void multi_unwatch(struct client *c, struct reply *out)
 
 /* The databases of an EXEC: its client's before it, that of its first command on keys, in which it
  * is sent, and that which its client is in afterwards, if it is done. */
-struct course {
+struct exec_databases {
     bool begun;
     uint8_t before, first, last;
 };
 
 /* What the node itself answers becomes a reply, in `own`; the others stay, and so does a SELECT
  * that leads away from where the first of them is. */
-static void item_answer(struct client *c, struct bytes *item, struct buf *own, struct course *dbs)
+static void run_local_item(struct client *c, struct bytes *item, struct buf *own, struct exec_databases *dbs)
 {
     struct buf storage = {0};
     struct cmd_args a;
@@ -171,14 +171,14 @@ static void item_answer(struct client *c, struct bytes *item, struct buf *own, s
 
 /* Fills in the items of `a` from the queued ones. Returns false, after writing an error, if the
  * replies of this node grow too large: a short command such as COMMAND DOCS has a long reply. */
-static bool items_answer(struct client *c, struct bytes queued, struct cmd_args *a, struct buf *own,
-                         struct course *dbs, struct reply *out)
+static bool run_local_items(struct client *c, struct bytes queued, struct cmd_args *a, struct buf *own,
+                         struct exec_databases *dbs, struct reply *out)
 {
     struct reader r = reader_of(queued);
     size_t growth = 0;
     for (uint32_t i = 3; i < a->count && growth <= GROWTH_MAX; i++, own++) {
         struct bytes item = a->v[i] = reader_blob(&r);
-        item_answer(c, &a->v[i], own, dbs);
+        run_local_item(c, &a->v[i], own, dbs);
         if (own->size > item.size) growth += own->size - item.size;
     }
     if (growth <= GROWTH_MAX) return true;
@@ -191,7 +191,7 @@ static bool items_answer(struct client *c, struct bytes queued, struct cmd_args 
 }
 
 /* Nothing of it is of any group. */
-static bool is_answered(const struct cmd_args *a)
+static bool is_all_local(const struct cmd_args *a)
 {
     for (uint32_t i = 3; i < a->count; i++)
         if (a->v[i].data[0] != MULTI_REPLY) return false;
@@ -204,7 +204,7 @@ static const struct command *exec_named(uint32_t flags)
     return command_named(flags & CMD_DENYOOM ? "synod|exec" : "synod|exec-free");
 }
 
-static void exec_answer(const struct cmd_args *a, bool traced, struct reply *out)
+static void reply_local_exec(const struct cmd_args *a, bool traced, struct reply *out)
 {
     if (traced)
         trace_put_lines(out, BYTES("it is of no group: this node answers it\n"), (struct bytes){0});
@@ -216,39 +216,39 @@ static void exec_answer(const struct cmd_args *a, bool traced, struct reply *out
 /* If it would leave its client in another database, what comes behind it must wait to hear whether
  * it was done: so it goes as a transaction over groups does. */
 static void exec_send(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      struct course dbs, bool traced, struct reply *out)
+                      struct exec_databases dbs, bool traced, struct reply *out)
 {
     int32_t slot;
     c->db = dbs.first;
     if (dbs.last == dbs.before) {
         dispatch_keyed(c, cmd, a, traced, out);
-    } else if (route_group(c, cmd, a, &slot, out) || slot == SLOT_SEVERAL) {
+    } else if (route_group(c, cmd, a, &slot, out) || slot == SLOT_CROSS_GROUP) {
         txn_begin(c, cmd, a, traced);
-        c->barrier->selects = true;
-        c->barrier->selected = dbs.last;
+        c->pipeline_blocker->selects = true;
+        c->pipeline_blocker->selected = dbs.last;
     }
     c->db = dbs.before;
 }
 
-void multi_selected(struct request *r)
+void multi_on_exec_reply(struct request *r)
 {
     struct client *c = r->client;
-    struct outcome got = request_outcome(r), lines = got;
+    struct parsed_reply got = request_outcome(r), lines = got;
     bool traced = c->last_command->kind == CMD_IS_TRACE;
-    for (struct outcome item; traced && outcome_next(&lines, &item);) got = item;
-    if (got.type == OUTCOME_ARRAY) c->db = r->selected;
-    if (got.status == OUTCOME_UNKNOWN) c->closing = true; /* it cannot know where it is */
+    for (struct parsed_reply item; traced && reply_parse_next(&lines, &item);) got = item;
+    if (got.type == REPLY_TYPE_ARRAY) c->db = r->selected;
+    if (got.status == REPLY_STATUS_UNKNOWN) c->closing = true; /* it cannot know where it is */
 }
 
 /* What is queued has a script's code in place of its name. Makes `a` what was asked. */
-static const struct command *as_asked(const struct client *c, uint8_t db, struct cmd_args *a,
+static const struct command *original_command(const struct client *c, uint8_t db, struct cmd_args *a,
                                       char sha[SHA1_HEX])
 {
     const struct command *cmd = command_find(a, NULL);
     const uint8_t *end =
         cmd->kind == CMD_IS_FCALL ? memchr(a->v[1].data, '\n', a->v[1].size) : NULL;
     if (end) a->v[1].size = (size_t)(end - a->v[1].data);
-    if (cmd->kind != CMD_IS_EVAL || !user_judge(c->user, cmd, a, db).kind) return cmd;
+    if (cmd->kind != CMD_IS_EVAL || !user_check_command(c->user, cmd, a, db).kind) return cmd;
     sha1_hex(a->v[1], sha);
     a->v[1] = bytes_of(sha, SHA1_HEX);
     return command_named(cmd->flags & CMD_WRITE ? "evalsha" : "evalsha_ro");
@@ -262,11 +262,11 @@ static bool is_still_allowed(struct client *c, struct reply *out)
     struct reader r = reader_of(buf_bytes(&c->multi->items));
     bool allowed = true;
     for (uint8_t db = c->db;
-         allowed && reader_left(&r) && multi_get_command(reader_blob(&r), &a, &storage);) {
+         allowed && reader_remaining(&r) && multi_get_command(reader_blob(&r), &a, &storage);) {
         char sha[SHA1_HEX];
-        const struct command *cmd = as_asked(c, db, &a, sha);
+        const struct command *cmd = original_command(c, db, &a, sha);
         allowed = dispatch_admits(c, db, cmd, &a, out);
-        if (cmd->kind == CMD_IS_SELECT) db = (uint8_t)database_named(&a);
+        if (cmd->kind == CMD_IS_SELECT) db = (uint8_t)database_of_select(&a);
     }
     buf_deinit(&storage);
     return allowed;
@@ -274,23 +274,23 @@ static bool is_still_allowed(struct client *c, struct reply *out)
 
 static void track_item(void *ctx, const struct command *cmd, const struct cmd_args *a)
 {
-    track_command(ctx, cmd, a);
+    tracking_on_command(ctx, cmd, a);
 }
 
-void multi_end_exec(struct client *c, bool traced, struct bytes token, struct reply *out)
+void multi_send_exec(struct client *c, bool traced, struct bytes token, struct reply *out)
 {
     struct multi *m = c->multi;
-    if (!m || !m->on) {
+    if (!m || !m->active) {
         reply_error(out, "ERR EXEC without MULTI");
         return;
     }
-    if (m->broken) {
-        multi_end(m);
+    if (m->failed) {
+        multi_reset(m);
         reply_error(out, "EXECABORT Transaction discarded because of previous errors.");
         return;
     }
-    if (c->ticket && !MUTANT(MUTANT_EXEC_UNJUDGED) && !is_still_allowed(c, out))
-        return multi_end(m);
+    if (c->user_id && !MUTANT(MUTANT_EXEC_SKIPS_ACL_CHECK) && !is_still_allowed(c, out))
+        return multi_reset(m);
     struct multi whole = *m; /* commands of it that are answered here may end it */
     *m = (struct multi){0};
     uint32_t head = token.size && whole.flags & CMD_WRITE ? 3 : 0; /* of the token */
@@ -298,22 +298,22 @@ void multi_end_exec(struct client *c, bool traced, struct bytes token, struct re
                            head + 3 + whole.count};
     struct cmd_args a = {all.v + head, 3 + whole.count};
     struct buf *own = mem_zalloc((whole.count + 1) * sizeof *own);
-    struct course dbs = {false, c->db, c->db, c->db};
+    struct exec_databases dbs = {false, c->db, c->db, c->db};
     if (head) all.v[0] = BYTES("SYNOD"), all.v[1] = BYTES("ONCE"), all.v[2] = token;
     a.v[0] = BYTES("SYNOD"), a.v[1] = BYTES("EXEC"), a.v[2] = buf_bytes(&whole.watches);
-    bool fits = items_answer(c, buf_bytes(&whole.items), &a, own, &dbs, out);
+    bool fits = run_local_items(c, buf_bytes(&whole.items), &a, own, &dbs, out);
     /* A replica that does not lead cannot know what is watched: not for READONLY connections. */
     uint32_t flags = whole.watches.size ? whole.flags | CMD_WRITE : whole.flags;
     if (fits && c->tracker) multi_commands(&a, track_item, c);
-    if (fits && is_answered(&a))
-        exec_answer(&a, traced, out);
+    if (fits && is_all_local(&a))
+        reply_local_exec(&a, traced, out);
     else if (fits)
         exec_send(c, head ? command_named("synod|once") : exec_named(flags), &all, dbs, traced,
                   out);
     for (uint32_t i = 0; i < whole.count; i++) buf_deinit(&own[i]);
     mem_free(own);
     mem_free(all.v);
-    multi_end(&whole);
+    multi_reset(&whole);
 }
 
 /* ---- WATCH ---- */
@@ -321,7 +321,7 @@ void multi_end_exec(struct client *c, bool traced, struct bytes token, struct re
 static bool watches_fit(const struct client *c, const struct cmd_args *a)
 {
     size_t size = c->multi ? c->multi->watches.size : 0;
-    for (uint32_t i = 1; i < a->count; i++) size += WATCH_OF_KEY + a->v[i].size;
+    for (uint32_t i = 1; i < a->count; i++) size += WATCH_OVERHEAD_BYTES + a->v[i].size;
     return size <= WATCH_MAX;
 }
 
@@ -333,7 +333,7 @@ static void watch_part(struct request *parent, const struct cmd_args *a, uint32_
     part.v[0] = a->v[0], part.v[1] = a->v[1];
     for (uint32_t i = 2; i < a->count; i++)
         if (n->slot_group[slot_of(a->v[i])] == group) part.v[part.count++] = a->v[i];
-    struct request *r = call_part(parent, command_named("synod|watch"), &part, group);
+    struct request *r = router_send_child(parent, command_named("synod|watch"), &part, group);
     r->keyed = true;
     r->slot = slot_of(part.v[2]);
     mem_free(part.v);
@@ -343,22 +343,22 @@ static void watch_part(struct request *parent, const struct cmd_args *a, uint32_
 static void watch_groups(struct client *c, const struct cmd_args *a)
 {
     struct node *n = c->node;
-    struct request *r = request_parent(c, command_named("synod|watch-all"), a);
-    bool *asked = mem_zalloc(n->group_count * sizeof *asked);
+    struct request *r = request_new_parent(c, command_named("synod|watch-all"), a);
+    bool *sent = mem_zalloc(n->group_count * sizeof *sent);
     r->watching = true;
     for (uint32_t i = 2; i < a->count; i++) {
         uint32_t group = n->slot_group[slot_of(a->v[i])];
-        if (!asked[group]) watch_part(r, a, group);
-        asked[group] = true;
+        if (!sent[group]) watch_part(r, a, group);
+        sent[group] = true;
     }
-    mem_free(asked);
+    mem_free(sent);
 }
 
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out)
 {
     struct node *n = c->node;
     int32_t slot;
-    if (c->multi && c->multi->on) {
+    if (c->multi && c->multi->active) {
         reply_error(out, "ERR WATCH inside MULTI is not allowed");
         return;
     }
@@ -375,27 +375,27 @@ void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *
     memcpy(inner.v + 2, a->v + 1, (a->count - 1) * sizeof(struct bytes));
     struct group *g = route_group(c, cmd, &inner, &slot, out);
     if (g) {
-        struct request *r = client_request(c);
-        if (c->async == 1) c->async_epoch = n->leader_epoch;
-        request_take(r, cmd, &inner, c->version);
+        struct request *r = client_queue_request(c);
+        if (c->request_count == 1) c->request_epoch = n->leader_epoch;
+        request_set_command(r, cmd, &inner, c->version);
         r->group = g->id;
         r->watching = true;
         r->keyed = true;
         r->slot = (uint16_t)slot;
         request_wait(r, g);
-        c->barrier = r;
-        group_signal(g, CAUSE_ANY);
-    } else if (slot == SLOT_SEVERAL) {
+        c->pipeline_blocker = r;
+        group_signal(g, WAIT_ANY_REASON);
+    } else if (slot == SLOT_CROSS_GROUP) {
         watch_groups(c, &inner);
     }
     mem_free(inner.v);
 }
 
-void multi_watched(struct request *r)
+void multi_on_watch_reply(struct request *r)
 {
-    struct outcome got = request_outcome(r), watch;
-    if (got.status != OUTCOME_DONE) return;
-    while (outcome_next(&got, &watch)) buf_append_bytes(&multi_of(r->client)->watches, watch.bytes);
+    struct parsed_reply got = request_outcome(r), watch;
+    if (got.status != REPLY_STATUS_OK) return;
+    while (reply_parse_next(&got, &watch)) buf_append_bytes(&multi_of(r->client)->watches, watch.bytes);
     buf_clear(&r->reply);
     reply_ok(&(struct reply){&r->reply, r->version});
 }

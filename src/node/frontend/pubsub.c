@@ -6,72 +6,72 @@
 #define NAMES_MAX   10000u /* in one command */
 
 /* name NULL: there was nothing to leave. */
-static void confirm(const struct local *l, struct request *r, const struct bytes *name)
+static void confirm(const struct local_context *l, struct request *r, const struct bytes *name)
 {
     struct reply out = {&r->reply, r->version};
     reply_push(&out, 3);
     reply_bulk_str(&out, l->cmd->name);
     name ? reply_bulk(&out, *name) : reply_nil(&out);
-    reply_i64(&out, l->row->what == TOPIC_SHARD ? listener_count(l->c, TOPIC_SHARD)
-                                                : listener_count(l->c, TOPIC_CHANNEL) +
-                                                      listener_count(l->c, TOPIC_PATTERN));
+    reply_i64(&out, l->handler->variant == TOPIC_SHARD ? subscriber_count(l->c, TOPIC_SHARD)
+                                                : subscriber_count(l->c, TOPIC_CHANNEL) +
+                                                      subscriber_count(l->c, TOPIC_PATTERN));
 }
 
 /* No message overtakes it, and CLIENT REPLY does not silence it. */
-static struct request *answer_of(struct local *l)
+static struct request *confirmation_request(struct local_context *l)
 {
-    struct request *r = post_answer(l->c, l->cmd);
-    client_answer_at(l->c, l->c->answer_count - 1)->silent = false;
+    struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
+    client_reply_at(l->c, l->c->reply_count - 1)->silent = false;
     l->c->pushes_after = r->seq + 1;
     return r;
 }
 
-static void subscribe(struct local *l)
+static void subscribe(struct local_context *l)
 {
-    uint8_t kind = (uint8_t)l->row->what;
-    uint32_t most = kind == TOPIC_PATTERN ? PATTERN_MAX : COMMAND_KEY_MAX;
-    if (!budget_left(l->n)) return reply_error(l->out, TEXT_MEMORY);
+    uint8_t kind = (uint8_t)l->handler->variant;
+    uint32_t limit = kind == TOPIC_PATTERN ? PATTERN_MAX : COMMAND_KEY_MAX;
+    if (!budget_available(l->n)) return reply_error(l->out, ERR_MEMORY_BUDGET);
     for (uint32_t i = 1; i < l->a->count; i++)
-        if (l->a->v[i].size > most || i > NAMES_MAX)
+        if (l->a->v[i].size > limit || i > NAMES_MAX)
             return reply_errorf(l->out, "ERR '%s' takes %u names at once, of %u bytes each at most",
-                                l->cmd->name, NAMES_MAX, most);
-    struct request *r = answer_of(l);
+                                l->cmd->name, NAMES_MAX, limit);
+    struct request *r = confirmation_request(l);
     for (uint32_t i = 1; i < l->a->count; i++) {
-        listener_add(l->c, kind, l->a->v[i]);
+        subscriber_add(l->c, kind, l->a->v[i]);
         confirm(l, r, &l->a->v[i]);
     }
 }
 
-static void unsubscribe(struct local *l)
+static void unsubscribe(struct local_context *l)
 {
-    uint8_t kind = (uint8_t)l->row->what;
-    struct request *r = answer_of(l);
+    uint8_t kind = (uint8_t)l->handler->variant;
+    struct request *r = confirmation_request(l);
     for (uint32_t i = 1; i < l->a->count; i++) {
-        listener_remove(l->c, topic_find(l->n->post, kind, l->a->v[i]));
+        subscriber_remove(l->c, topic_find(l->n->pubsub, kind, l->a->v[i]));
         confirm(l, r, &l->a->v[i]);
     }
-    for (struct topic *t; l->a->count == 1 && (t = listener_first(l->c, kind));) {
-        listener_remove(l->c, t);
+    for (struct topic *t; l->a->count == 1 && (t = subscriber_first(l->c, kind));) {
+        subscriber_remove(l->c, t);
         confirm(l, r, &t->name);
     }
     if (!r->reply.size) confirm(l, r, NULL);
 }
 
 /* Clients of a server that redirects ask every node, and add up. */
-static uint32_t subscribers(const struct local *l, const struct topic *t)
+static uint32_t subscribers(const struct local_context *l, const struct topic *t)
 {
-    if (!t || !user_may_listen(l->c->user, t->name, t->kind == TOPIC_PATTERN) ||
-        (l->c->ticket && !events_may_hear(l->c->user, &(struct notice){t->kind, t->name})))
+    if (!t || !user_may_subscribe(l->c->user, t->name, t->kind == TOPIC_PATTERN) ||
+        (l->c->user_id && !notify_may_receive(l->c->user, &(struct message){t->kind, t->name})))
         return 0;
-    return l->n->config.redirect ? t->here : t->here + t->elsewhere;
+    return l->n->config.redirect ? t->local_count : t->local_count + t->remote_count;
 }
 
 /* Of patterns, how many there are. */
-static void topics(struct local *l)
+static void topics(struct local_context *l)
 {
-    const struct list *all = &l->n->post->topics[l->row->what];
+    const struct list *all = &l->n->pubsub->topics[l->handler->variant];
     size_t count = 0, before = l->out->out->size;
-    bool named = l->row->what != TOPIC_PATTERN;
+    bool named = l->handler->variant != TOPIC_PATTERN;
     struct glob_meter meter = {0};
     if (l->a->count > 3 || (l->a->count == 3 && l->a->v[2].size > PATTERN_MAX))
         return reply_errorf(l->out, "ERR one pattern at most, of %u bytes", PATTERN_MAX);
@@ -89,20 +89,20 @@ static void topics(struct local *l)
     }
     size_t head = l->out->out->size;
     named ? reply_array(l->out, count) : reply_i64(l->out, (int64_t)count);
-    reply_lift(l->out, head, before);
+    reply_move_header(l->out, head, before);
 }
 
-static void numsub(struct local *l)
+static void numsub(struct local_context *l)
 {
     reply_array(l->out, 2 * (size_t)(l->a->count - 2));
     for (uint32_t i = 2; i < l->a->count; i++) {
         reply_bulk(l->out, l->a->v[i]);
         reply_i64(l->out,
-                  subscribers(l, topic_find(l->n->post, (uint8_t)l->row->what, l->a->v[i])));
+                  subscribers(l, topic_find(l->n->pubsub, (uint8_t)l->handler->variant, l->a->v[i])));
     }
 }
 
-const struct local_row pubsub_locals[] = {
+const struct local_handler pubsub_handlers[] = {
     {"subscribe", subscribe, TOPIC_CHANNEL},      {"psubscribe", subscribe, TOPIC_PATTERN},
     {"ssubscribe", subscribe, TOPIC_SHARD},       {"unsubscribe", unsubscribe, TOPIC_CHANNEL},
     {"punsubscribe", unsubscribe, TOPIC_PATTERN}, {"sunsubscribe", unsubscribe, TOPIC_SHARD},

@@ -14,179 +14,179 @@
 #include "base/mem.h"
 
 #define FRAME_BYTES (32u << 10)
-#define TURN_STEPS  2000000     /* (base/glob.h) of routing notices, and again of delivering them */
+#define ITERATION_STEPS_MAX  2000000     /* (base/glob.h) of routing notices, and again of delivering them */
 #define LAG_BYTES   (4u << 20)  /* wait here, or for a peer: then publishers do */
 #define QUEUE_MAX   (64u << 20) /* ... and then notices are dropped */
-#define MEET_WITHIN (1000 * MS) /* of its start a node has met all that live */
+#define STARTUP_CONNECT_NS (1000 * MS) /* of its start a node has met all that live */
 
 /* ---- to other nodes ---- */
 
 /* NULL: nothing can be said to it. */
-static struct peer *peer_at(const struct node *n, uint16_t id)
+static struct peer *connected_peer(const struct node *n, uint16_t id)
 {
     struct peer *p = n->peers[id];
-    return p && p->out_ready && p->level >= 1 ? p : NULL;
+    return p && p->out_ready && p->cluster_version >= 1 ? p : NULL;
 }
 
-static void rows_send(struct peer *p)
+static void records_send(struct peer *p)
 {
-    struct buf *rows = &p->node->post->peer[p->id].rows;
+    struct buf *rows = &p->node->pubsub->peer[p->id].records;
     if (!rows->size) return;
-    size_t begun = wire_begin(&p->out_frames, WIRE_POST);
+    size_t begun = wire_begin(&p->out_frames, WIRE_PUBSUB);
     buf_append_bytes(&p->out_frames, buf_bytes(rows));
     wire_end(&p->out_frames, begun);
     buf_deinit(rows);
 }
 
-static struct buf *row_for(struct peer *p, uint8_t type)
+static struct buf *record_begin(struct peer *p, uint8_t type)
 {
-    struct buf *rows = &p->node->post->peer[p->id].rows;
-    if (rows->size >= FRAME_BYTES) rows_send(p);
+    struct buf *rows = &p->node->pubsub->peer[p->id].records;
+    if (rows->size >= FRAME_BYTES) records_send(p);
     buf_u8(rows, type);
     return rows;
 }
 
-static void tell_count(struct peer *p, const struct topic *t)
+static void send_count(struct peer *p, const struct topic *t)
 {
-    struct buf *row = row_for(p, 'c');
+    struct buf *row = record_begin(p, 'c');
     buf_u8(row, t->kind);
     buf_blob(row, t->name);
-    buf_varint(row, t->here);
+    buf_varint(row, t->local_count);
 }
 
-static void tell_changes(struct post *post, struct peer *p)
+static void send_changes(struct pubsub_bus *bus, struct peer *p)
 {
-    struct post_peer *pp = &post->peer[p->id];
+    struct pubsub_peer *pp = &bus->peer[p->id];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
-    for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(MUTANT_TOPICS_UNTOLD); kind++)
-        for (struct list *l = post->topics[kind].next; l != &post->topics[kind]; l = l->next)
-            if (LIST_OF(l, struct topic, link)->here) tell_count(p, LIST_OF(l, struct topic, link));
-    for (struct list *l = post->changed.next; l != &post->changed; l = l->next)
-        tell_count(p, LIST_OF(l, struct topic, changed));
-    if (!fresh && !pp->owed && !post->round_due) return;
-    struct buf *row = row_for(p, 'r');
-    buf_u64(row, p->node->round);
-    buf_u64(row, pp->heard);
-    buf_u8(row, (uint8_t)(post->lags | post->tracks << 1));
-    pp->owed = false;
+    for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(MUTANT_SUBSCRIPTIONS_NOT_RESENT); kind++)
+        for (struct list *l = bus->topics[kind].next; l != &bus->topics[kind]; l = l->next)
+            if (LIST_OF(l, struct topic, link)->local_count) send_count(p, LIST_OF(l, struct topic, link));
+    for (struct list *l = bus->changed.next; l != &bus->changed; l = l->next)
+        send_count(p, LIST_OF(l, struct topic, changed));
+    if (!fresh && !pp->ack_due && !bus->round_due) return;
+    struct buf *row = record_begin(p, 'r');
+    buf_u64(row, p->node->pubsub_round);
+    buf_u64(row, pp->received_round);
+    buf_u8(row, (uint8_t)(bus->lagging | bus->tracking << 1));
+    pp->ack_due = false;
 }
 
-static size_t waits_for(const struct peer *p)
+static size_t backlog_bytes(const struct peer *p)
 {
-    return io_conn_backlog(p->out) + p->out_bulk.waiting + p->out_frames.size;
+    return io_conn_backlog(p->out) + p->out_chunker.queued_bytes + p->out_frames.size;
 }
 
-static void enqueue(struct post *post, const struct notice *notice)
+static void enqueue(struct pubsub_bus *bus, const struct message *message)
 {
-    if (post->queue.size - post->queue_at > QUEUE_MAX)
-        post->dropped++;
+    if (bus->queue.size - bus->queue_at > QUEUE_MAX)
+        bus->dropped++;
     else
-        notice_put(&post->queue, notice);
+        message_put(&bus->queue, message);
 }
 
 /* ctx: a bit for each node; bit 0 is this one. */
 static void add_nodes(void *ctx, struct topic *t)
 {
     uint64_t *nodes = ctx;
-    *nodes |= t->here > 0;
-    for (uint16_t i = 1; i < t->nodes; i++) *nodes |= (uint64_t)(t->at[i] > 0) << i;
+    *nodes |= t->local_count > 0;
+    for (uint16_t i = 1; i < t->nodes; i++) *nodes |= (uint64_t)(t->count_by_node[i] > 0) << i;
 }
 
 /* When the turn's steps are used up, every node gets the notice and matches it at its own pace. */
-static void route(struct node *n, const struct notice *notice, int64_t *steps)
+static void route(struct node *n, const struct message *message, int64_t *steps)
 {
     uint64_t nodes = 0;
-    if (!topics_search(n->post, &(struct topic_search){0}, notice, steps, add_nodes, &nodes))
+    if (!topics_search(n->pubsub, &(struct topic_search){0}, message, steps, add_nodes, &nodes))
         nodes = UINT64_MAX;
-    if (nodes & 1) enqueue(n->post, notice);
-    for (uint16_t i = 1; i <= n->node_max; i++) {
-        struct peer *p = peer_at(n, i);
-        if (!p || (n->post->peer[i].heard && !(nodes >> i & 1))) continue;
-        if (waits_for(p) > QUEUE_MAX / 2)
-            n->post->dropped++; /* the rest is for the groups */
+    if (nodes & 1) enqueue(n->pubsub, message);
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+        struct peer *p = connected_peer(n, i);
+        if (!p || (n->pubsub->peer[i].received_round && !(nodes >> i & 1))) continue;
+        if (backlog_bytes(p) > QUEUE_MAX / 2)
+            n->pubsub->dropped++; /* the rest is for the groups */
         else
-            notice_put(row_for(p, 'n'), notice);
+            message_put(record_begin(p, 'n'), message);
     }
 }
 
-bool post_lags(const struct node *n)
+bool pubsub_is_lagging(const struct node *n)
 {
-    bool young = n->now < n->started_at + MEET_WITHIN;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+    bool just_started = n->now < n->started_at + STARTUP_CONNECT_NS;
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         const struct peer *p = n->peers[i];
-        if (p && (p->out_ready ? waits_for(p) > LAG_BYTES || n->post->peer[i].lags : young))
+        if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES || n->pubsub->peer[i].lagging : just_started))
             return true;
     }
-    return n->post->lags;
+    return n->pubsub->lagging;
 }
 
 /* ---- from other nodes ---- */
 
-static void take_count(struct peer *p, struct reader *r)
+static void receive_count(struct peer *p, struct reader *r)
 {
     uint8_t kind = reader_u8(r);
     struct bytes name = reader_blob(r);
     uint32_t count = (uint32_t)reader_varint(r);
     r->bad |= kind >= TOPIC_KINDS;
-    if (!r->bad) topic_count_at(p->node->post, kind, name, p->id, count);
+    if (!r->bad) topic_set_remote_count(p->node->pubsub, kind, name, p->id, count);
 }
 
-static void take_round(struct peer *p, struct reader *r)
+static void receive_round(struct peer *p, struct reader *r)
 {
-    struct post_peer *pp = &p->node->post->peer[p->id];
+    struct pubsub_peer *pp = &p->node->pubsub->peer[p->id];
     uint64_t round = reader_u64(r);
-    pp->owed |= round != pp->heard;
-    pp->heard = round;
+    pp->ack_due |= round != pp->received_round;
+    pp->received_round = round;
     uint64_t echoed = reader_u64(r);
-    pp->knows = echoed <= p->node->round ? echoed : 0; /* a later round is from before a restart */
+    pp->acked_round = echoed <= p->node->pubsub_round ? echoed : 0; /* a later round is from before a restart */
     uint8_t flags = reader_u8(r);
-    pp->lags = flags & 1;
-    p->node->stale.wanted |= pp->tracks = flags & 2;
+    pp->lagging = flags & 1;
+    p->node->invalidation.enabled |= pp->tracking = flags & 2;
 }
 
-bool post_on_frame(struct peer *p, struct bytes payload)
+bool pubsub_on_frame(struct peer *p, struct bytes payload)
 {
     struct reader r = reader_of(payload);
-    struct notice notice;
-    while (reader_left(&r) && !r.bad) {
+    struct message message;
+    while (reader_remaining(&r) && !r.bad) {
         uint8_t type = reader_u8(&r);
         if (type == 'c')
-            take_count(p, &r);
+            receive_count(p, &r);
         else if (type == 'r')
-            take_round(p, &r);
+            receive_round(p, &r);
         else if (type == 's')
-            track_stale(p->node, reader_blob(&r));
-        else if (type == 'n' && notice_next(&r, &notice))
-            enqueue(p->node->post, &notice);
+            tracking_invalidate(p->node, reader_blob(&r));
+        else if (type == 'n' && message_next(&r, &message))
+            enqueue(p->node->pubsub, &message);
         else
             return false;
     }
     return !r.bad;
 }
 
-static void forget_node(struct post *post, uint16_t node)
+static void forget_node(struct pubsub_bus *bus, uint16_t node)
 {
     for (int kind = 0; kind < TOPIC_KINDS; kind++)
-        for (struct list *l = post->topics[kind].next, *next; l != &post->topics[kind]; l = next) {
+        for (struct list *l = bus->topics[kind].next, *next; l != &bus->topics[kind]; l = next) {
             struct topic *t = LIST_OF(l, struct topic, link);
             next = l->next;
-            if (node < t->nodes && t->at[node]) topic_count_at(post, t->kind, t->name, node, 0);
+            if (node < t->nodes && t->count_by_node[node]) topic_set_remote_count(bus, t->kind, t->name, node, 0);
         }
-    post->peer[node].heard = post->peer[node].knows = 0;
-    post->tracks_anew = true;
-    post->peer[node].lags = false;
+    bus->peer[node].received_round = bus->peer[node].acked_round = 0;
+    bus->tracking_resync = true;
+    bus->peer[node].lagging = false;
 }
 
-void post_peer_lost(struct peer *p)
+void pubsub_peer_lost(struct peer *p)
 {
-    forget_node(p->node->post, p->id);
+    forget_node(p->node->pubsub, p->id);
 }
 
 /* ---- to subscribers ---- */
 
 struct delivery {
-    struct notice notice;
+    struct message message;
     struct buf text;
     int64_t steps; /* left in this turn */
 };
@@ -196,156 +196,156 @@ static void deliver_to(void *ctx, struct topic *t)
     static const char *const word[] = {"message", "smessage", "pmessage"};
     struct delivery *d = ctx;
     struct reply out = {&d->text, 2};
-    if (!t->here) return;
+    if (!t->local_count) return;
     buf_clear(&d->text);
     reply_push(&out, t->kind == TOPIC_PATTERN ? 4 : 3);
     reply_bulk_str(&out, word[t->kind]);
     if (t->kind == TOPIC_PATTERN) reply_bulk(&out, t->name);
-    reply_bulk(&out, d->notice.channel);
-    reply_bulk(&out, d->notice.message);
+    reply_bulk(&out, d->message.channel);
+    reply_bulk(&out, d->message.payload);
     for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
-        struct client *c = LIST_OF(l, struct subscription, of_topic)->client;
+        struct client *c = LIST_OF(l, struct subscription, topic_link)->client;
         d->text.data[0] = c->version == 3 ? '>' : '*'; /* all else is alike */
-        if (!c->ticket || events_may_hear(c->user, &d->notice)) client_give(c, buf_bytes(&d->text));
+        if (!c->user_id || notify_may_receive(c->user, &d->message)) client_push_or_close(c, buf_bytes(&d->text));
     }
-    d->steps -= (int64_t)(t->here * (20 + d->text.size / 8));
+    d->steps -= (int64_t)(t->local_count * (20 + d->text.size / 8));
 }
 
-static void deliver(struct post *post)
+static void deliver(struct pubsub_bus *bus)
 {
     struct reader r =
-        reader_of(bytes_of(post->queue.data + post->queue_at, post->queue.size - post->queue_at));
-    struct delivery d = {.steps = TURN_STEPS};
-    while (d.steps > 0 && notice_next(&r, &d.notice) &&
-           topics_search(post, &post->delivery, &d.notice, &d.steps, deliver_to, &d))
-        post->queue_at = post->queue.size - reader_left(&r);
+        reader_of(bytes_of(bus->queue.data + bus->queue_at, bus->queue.size - bus->queue_at));
+    struct delivery d = {.steps = ITERATION_STEPS_MAX};
+    while (d.steps > 0 && message_next(&r, &d.message) &&
+           topics_search(bus, &bus->delivery, &d.message, &d.steps, deliver_to, &d))
+        bus->queue_at = bus->queue.size - reader_remaining(&r);
     buf_deinit(&d.text);
-    buf_drop_taken(&post->queue, &post->queue_at);
+    buf_drop_consumed(&bus->queue, &bus->queue_at);
 }
 
 /* ---- the turn ---- */
 
-struct request *post_answer(struct client *c, const struct command *cmd)
+struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd)
 {
-    struct post *post = c->node->post;
-    struct request *r = request_parent(c, cmd, &(struct cmd_args){0});
+    struct pubsub_bus *bus = c->node->pubsub;
+    struct request *r = request_new_parent(c, cmd, &(struct cmd_args){0});
     r->children = 1; /* it has its own end */
-    r->place = ++c->node->round;
-    post->round_due = true;
-    list_push(&post->asked, &r->link);
+    r->cursor = ++c->node->pubsub_round;
+    bus->round_due = true;
+    list_push(&bus->awaiting_round, &r->link);
     return r;
 }
 
 /* Who is not heard is told all when it is again. */
-static bool all_know(struct node *n, uint64_t round)
+static bool all_acked(struct node *n, uint64_t round)
 {
-    for (uint16_t i = 1; i <= n->node_max && !MUTANT(MUTANT_SUBSCRIBED_EARLY); i++) {
-        bool counts = peer_at(n, i) ? ring_node_heard(n, i)
-                                    : n->peers[i] && n->now < n->started_at + MEET_WITHIN;
-        if (counts && n->post->peer[i].knows < round) return false;
+    for (uint16_t i = 1; i <= n->node_id_max && !MUTANT(MUTANT_SUBSCRIBED_EARLY); i++) {
+        bool counts = connected_peer(n, i) ? node_is_reachable(n, i)
+                                    : n->peers[i] && n->now < n->started_at + STARTUP_CONNECT_NS;
+        if (counts && n->pubsub->peer[i].acked_round < round) return false;
     }
     return true;
 }
 
-static void answer_asked(struct node *n)
+static void finish_synced_requests(struct node *n)
 {
-    while (!list_empty(&n->post->asked)) {
-        struct request *r = LIST_OF(n->post->asked.next, struct request, link);
-        if (!all_know(n, r->place) && !node_due(n, r->deadline)) return;
+    while (!list_empty(&n->pubsub->awaiting_round)) {
+        struct request *r = LIST_OF(n->pubsub->awaiting_round.next, struct request, link);
+        if (!all_acked(n, r->cursor) && !node_due(n, r->deadline)) return;
         r->children = 0;
         request_done(r);
     }
 }
 
 /* Does every other node tell this one what it writes, and has it done so since the last turn? */
-static bool hears_all(struct node *n)
+static bool receives_all_invalidations(struct node *n)
 {
-    struct post *post = n->post;
+    struct pubsub_bus *bus = n->pubsub;
     bool all = true;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
-        const struct peer *p = peer_at(n, i);
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+        const struct peer *p = connected_peer(n, i);
         uint8_t state = n->ring_node[i].state;
         if (!n->peers[i] || n->ring_node[i].witness ||
-            (!p && (state == RING_NODE_GONE || state == RING_NODE_REMOVED)))
+            (!p && (state == RING_NODE_DEAD || state == RING_NODE_REMOVED)))
             continue;
-        post->tracks_anew |= p && post->peer[i].up_since != p->up_since;
-        all &= ring_node_heard(n, i) && post->peer[i].knows >= post->tracks_since;
+        bus->tracking_resync |= p && bus->peer[i].up_since != p->up_since;
+        all &= node_is_reachable(n, i) && bus->peer[i].acked_round >= bus->tracking_since_round;
     }
-    if (!post->tracks_anew) return all;
-    post->tracks_anew = false;
-    post->tracks_since = n->round += !post->round_due;
-    post->round_due = true;
-    return n->node_max == 1;
+    if (!bus->tracking_resync) return all;
+    bus->tracking_resync = false;
+    bus->tracking_since_round = n->pubsub_round += !bus->round_due;
+    bus->round_due = true;
+    return n->node_id_max == 1;
 }
 
 /* Returns the round up to which no writer need wait for it. */
-static uint64_t stale_tell(struct node *n, uint16_t id, struct bytes keys)
+static uint64_t send_invalidations(struct node *n, uint16_t id, struct bytes keys)
 {
-    static const uint64_t all = STALE_ALL;
-    struct post_peer *pp = &n->post->peer[id];
-    struct peer *p = peer_at(n, id);
-    bool room = p && waits_for(p) + keys.size < QUEUE_MAX / 2;
-    if (room && (pp->missed || keys.size))
-        buf_blob(row_for(p, 's'), pp->missed ? bytes_of(&all, 8) : keys);
-    pp->missed = !room && (pp->missed || keys.size);
-    return ring_node_heard(n, id) ? pp->knows : n->round;
+    static const uint64_t all = INVALIDATE_ALL;
+    struct pubsub_peer *pp = &n->pubsub->peer[id];
+    struct peer *p = connected_peer(n, id);
+    bool fits = p && backlog_bytes(p) + keys.size < QUEUE_MAX / 2;
+    if (fits && (pp->missed_invalidations || keys.size))
+        buf_blob(record_begin(p, 's'), pp->missed_invalidations ? bytes_of(&all, 8) : keys);
+    pp->missed_invalidations = !fits && (pp->missed_invalidations || keys.size);
+    return node_is_reachable(n, id) ? pp->acked_round : n->pubsub_round;
 }
 
-static void stale_turn(struct node *n)
+static void flush_invalidations(struct node *n)
 {
-    struct post *post = n->post;
-    struct bytes keys = buf_bytes(&n->stale.keys);
+    struct pubsub_bus *bus = n->pubsub;
+    struct bytes keys = buf_bytes(&n->invalidation.keys);
     bool tracks = n->tracking->trackers.count > 0;
-    if (keys.size || (tracks != post->tracks && !post->round_due))
-        n->round++, post->round_due = true;
-    post->tracks_anew |= tracks && !post->tracks;
-    post->tracks = tracks;
-    track_stale(n, keys);
-    track_turn(n, !tracks || hears_all(n));
-    n->stale.wanted = tracks || n->tracking->keys.count;
-    uint64_t told = n->round;
-    for (uint16_t i = 1; i <= n->node_max; i++) {
-        if (!post->peer[i].tracks || !n->peers[i]) continue;
-        uint64_t knows = stale_tell(n, i, keys);
-        if (knows < told) told = knows;
-        n->stale.wanted = true;
+    if (keys.size || (tracks != bus->tracking && !bus->round_due))
+        n->pubsub_round++, bus->round_due = true;
+    bus->tracking_resync |= tracks && !bus->tracking;
+    bus->tracking = tracks;
+    tracking_invalidate(n, keys);
+    tracking_end_iteration(n, !tracks || receives_all_invalidations(n));
+    n->invalidation.enabled = tracks || n->tracking->keys.count;
+    uint64_t all_acked_round = n->pubsub_round;
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
+        if (!bus->peer[i].tracking || !n->peers[i]) continue;
+        uint64_t acked_round = send_invalidations(n, i, keys);
+        if (acked_round < all_acked_round) all_acked_round = acked_round;
+        n->invalidation.enabled = true;
     }
-    if (told > n->stale.told) n->stale.told = told, n->advanced = true;
-    buf_deinit(&n->stale.keys);
+    if (all_acked_round > n->invalidation.acked_round) n->invalidation.acked_round = all_acked_round, n->replies_ready = true;
+    buf_deinit(&n->invalidation.keys);
 }
 
-bool post_turn(struct node *n)
+bool pubsub_end_iteration(struct node *n)
 {
-    struct post *post = n->post;
-    struct notice notice;
-    if (n->notices.size) {
-        int64_t steps = TURN_STEPS;
-        for (struct reader r = reader_of(buf_bytes(&n->notices)); notice_next(&r, &notice);)
-            if (notice.kind != NOTICE_READ) route(n, &notice, &steps);
-        buf_deinit(&n->notices);
+    struct pubsub_bus *bus = n->pubsub;
+    struct message message;
+    if (n->messages.size) {
+        int64_t steps = ITERATION_STEPS_MAX;
+        for (struct reader r = reader_of(buf_bytes(&n->messages)); message_next(&r, &message);)
+            if (message.kind != MESSAGE_KEY_READ) route(n, &message, &steps);
+        buf_deinit(&n->messages);
     }
-    if (post->queue.size) {
-        io_doing(n->io, "giving notices", UINT32_MAX);
-        deliver(post);
-        bool lags = post->queue.size - post->queue_at > LAG_BYTES;
-        post->round_due |= lags != post->lags;
-        post->lags = lags;
+    if (bus->queue.size) {
+        io_set_activity(n->io, "giving notices", UINT32_MAX);
+        deliver(bus);
+        bool lags = bus->queue.size - bus->queue_at > LAG_BYTES;
+        bus->round_due |= lags != bus->lagging;
+        bus->lagging = lags;
     }
-    if (n->stale.wanted) stale_turn(n);
-    for (uint16_t i = 1; i <= n->node_max; i++)
-        if (peer_at(n, i)) tell_changes(post, n->peers[i]), rows_send(n->peers[i]);
-    for (struct list *l; (l = list_pop(&post->changed));)
-        topic_settle(post, LIST_OF(l, struct topic, changed));
-    post->round_due = false;
-    answer_asked(n);
-    return post->queue.size > 0;
+    if (n->invalidation.enabled) flush_invalidations(n);
+    for (uint16_t i = 1; i <= n->node_id_max; i++)
+        if (connected_peer(n, i)) send_changes(bus, n->peers[i]), records_send(n->peers[i]);
+    for (struct list *l; (l = list_pop(&bus->changed));)
+        topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
+    bus->round_due = false;
+    finish_synced_requests(n);
+    return bus->queue.size > 0;
 }
 
 /* ---- life ---- */
 
 static void add_subscribers(void *ctx, struct topic *t)
 {
-    *(uint64_t *)ctx += t->here + t->elsewhere;
+    *(uint64_t *)ctx += t->local_count + t->remote_count;
 }
 
 static uint64_t audience_count(const struct audience *a, struct view *v, uint8_t kind,
@@ -353,37 +353,37 @@ static uint64_t audience_count(const struct audience *a, struct view *v, uint8_t
 {
     uint64_t count = 0;
     int64_t before = AUDIENCE_STEPS_MAX - v->meters.audience_steps, steps = before;
-    bool exact = topics_search((const struct post *)a, &(struct topic_search){0},
-                               &(struct notice){kind, channel}, &steps, add_subscribers, &count);
+    bool exact = topics_search((const struct pubsub_bus *)a, &(struct topic_search){0},
+                               &(struct message){kind, channel}, &steps, add_subscribers, &count);
     v->meters.audience_steps += before - steps;
     v->work += (uint64_t)(before - steps);
     return exact || count ? count : 1;
 }
 
-void post_init(struct node *n)
+void pubsub_init(struct node *n)
 {
-    struct post *post = n->post = mem_zalloc(sizeof *post);
-    post->audience.count = audience_count;
-    n->audience = &post->audience;
-    post->seed = n->identity.lives.id[0];
-    track_init(n);
+    struct pubsub_bus *bus = n->pubsub = mem_zalloc(sizeof *bus);
+    bus->audience.count = audience_count;
+    n->subscribers = &bus->audience;
+    bus->seed = n->identity.history.id[0];
+    tracking_init(n);
     /* A random start keeps the rounds of this process apart from those that peers may still echo
      * from before a restart, and leaves room for more than 2^63 rounds. */
-    n->round = n->identity.lives.id[0] >> 1;
-    for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&post->topics[kind]);
-    list_init(&post->changed), list_init(&post->asked);
+    n->pubsub_round = n->identity.history.id[0] >> 1;
+    for (int kind = 0; kind < TOPIC_KINDS; kind++) list_init(&bus->topics[kind]);
+    list_init(&bus->changed), list_init(&bus->awaiting_round);
 }
 
-void post_free(struct node *n)
+void pubsub_free(struct node *n)
 {
-    struct post *post = n->post;
-    if (!post) return;
-    for (struct list *l; (l = list_pop(&post->changed));)
-        topic_settle(post, LIST_OF(l, struct topic, changed));
-    for (uint16_t i = 1; i <= n->node_max; i++) forget_node(post, i);
-    map_deinit(&post->by_name);
-    track_turn(n, true);
-    mem_free(n->tracking), buf_deinit(&n->stale.keys);
-    buf_deinit(&post->queue), buf_deinit(&n->notices);
-    mem_free(post);
+    struct pubsub_bus *bus = n->pubsub;
+    if (!bus) return;
+    for (struct list *l; (l = list_pop(&bus->changed));)
+        topic_free_if_unused(bus, LIST_OF(l, struct topic, changed));
+    for (uint16_t i = 1; i <= n->node_id_max; i++) forget_node(bus, i);
+    map_deinit(&bus->by_name);
+    tracking_end_iteration(n, true);
+    mem_free(n->tracking), buf_deinit(&n->invalidation.keys);
+    buf_deinit(&bus->queue), buf_deinit(&n->messages);
+    mem_free(bus);
 }

@@ -13,28 +13,28 @@
 #include "node/router/request.h"
 #include "redis/command/message.h"
 
-#define LISTENER_BEHIND_MAX (32u << 20) /* bytes that wait for a subscriber: then it is cut off */
+#define SUBSCRIBER_BACKLOG_BYTES_MAX (32u << 20) /* bytes that wait for a subscriber: then it is cut off */
 
 struct topic {
-    struct topic *same;  /* the next one with this hash */
+    struct topic *hash_next;  /* the next one with this hash */
     struct list link;    /* post->topics[kind] */
     struct list changed; /* post->changed, until peers are told of `here` */
     struct list subscriptions;
     uint64_t id;
-    uint32_t here, elsewhere; /* subscribers */
-    uint32_t *at;             /* [node], of those elsewhere */
+    uint32_t local_count, remote_count; /* subscribers */
+    uint32_t *count_by_node;             /* [node], of those elsewhere */
     uint16_t nodes;
     uint8_t kind;
     struct bytes name;
 };
 
 struct subscription {
-    struct list of_topic, of_listener;
+    struct list topic_link, subscriber_link;
     struct topic *topic;
     struct client *client;
 };
 
-struct listener {
+struct subscriber {
     struct map by_topic; /* its id -> the subscription */
     struct list subscriptions[TOPIC_KINDS];
     uint32_t count[TOPIC_KINDS];
@@ -46,68 +46,68 @@ struct topic_search {
     struct glob glob;        /* of that pattern */
 };
 
-struct post_peer {
+struct pubsub_peer {
     uint64_t up_since; /* of the connection on which it was told all; 0: none */
-    uint64_t knows;    /* the last round of mine, as it says */
-    uint64_t heard;    /* the last one of its own; 0: what it listens to is not known */
-    bool owed;         /* a word on that */
-    bool lags, tracks;
-    bool missed;     /* keys that were written here */
-    struct buf rows; /* for it, in this turn */
+    uint64_t acked_round;    /* the last round of mine, as it says */
+    uint64_t received_round;    /* the last one of its own; 0: what it listens to is not known */
+    bool ack_due;         /* a word on that */
+    bool lagging, tracking;
+    bool missed_invalidations;     /* keys that were written here */
+    struct buf records; /* for it, in this turn */
 };
 
-struct post {
+struct pubsub_bus {
     struct audience audience; /* first: it is taken for the whole */
     struct map by_name;
     struct list topics[TOPIC_KINDS], changed;
     uint64_t seed, topic_id;
     uint32_t used[TOPIC_KINDS]; /* topics that have subscribers here */
-    bool tracks;                /* some client here caches, as the others were told */
-    bool tracks_anew;           /* some node may have forgotten that, or what it told is lost */
-    uint64_t tracks_since;      /* who knows this round tells of all that it writes */
+    bool tracking;                /* some client here caches, as the others were told */
+    bool tracking_resync;           /* some node may have forgotten that, or what it told is lost */
+    uint64_t tracking_since_round;      /* who knows this round tells of all that it writes */
     bool round_due;
-    struct list asked; /* requests that wait until all know a round (their `place`) */
-    struct post_peer peer[NODE_NODES_MAX + 1];
+    struct list awaiting_round; /* requests that wait until all know a round (their `place`) */
+    struct pubsub_peer peer[NODE_NODES_MAX + 1];
     struct buf queue; /* notices for subscribers here, from queue_at on */
     size_t queue_at;
     struct topic_search delivery; /* of the notice at queue_at; may span many turns */
-    bool lags;                    /* much waits in it */
+    bool lagging;                    /* much waits in it */
     uint64_t dropped;             /* notices, for want of room */
 };
 
 /* ---- topics.c ---- */
-struct topic *topic_find(const struct post *p, uint8_t kind, struct bytes name); /* NULL: none */
+struct topic *topic_find(const struct pubsub_bus *p, uint8_t kind, struct bytes name); /* NULL: none */
 /* Visits the topics that a notice on this channel is for, and subtracts the work from *steps (see
  * base/glob.h); `each` may subtract its own. Returns false if the steps ran out first. Only
  * post->delivery survives the removal of topics, so no other search may be continued later. */
-bool topics_search(const struct post *p, struct topic_search *s, const struct notice *notice,
+bool topics_search(const struct pubsub_bus *p, struct topic_search *s, const struct message *message,
                    int64_t *steps, void (*each)(void *ctx, struct topic *t), void *ctx);
-void topic_count_at(struct post *p, uint8_t kind, struct bytes name, uint16_t node, uint32_t count);
-void topic_settle(struct post *p, struct topic *t); /* it goes, if nobody needs it */
-void listener_add(struct client *c, uint8_t kind, struct bytes name);
+void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes name, uint16_t node, uint32_t count);
+void topic_free_if_unused(struct pubsub_bus *p, struct topic *t); /* it goes, if nobody needs it */
+void subscriber_add(struct client *c, uint8_t kind, struct bytes name);
 /* The topic stays until the end of the turn. */
-void listener_remove(struct client *c, const struct topic *t);
-struct topic *listener_first(const struct client *c, uint8_t kind); /* NULL: it has none */
-void listener_free(struct client *c);
-static inline uint32_t listener_count(const struct client *c, uint8_t kind)
+void subscriber_remove(struct client *c, const struct topic *t);
+struct topic *subscriber_first(const struct client *c, uint8_t kind); /* NULL: it has none */
+void subscriber_free(struct client *c);
+static inline uint32_t subscriber_count(const struct client *c, uint8_t kind)
 {
-    return c->listener ? c->listener->count[kind] : 0;
+    return c->subscriber ? c->subscriber->count[kind] : 0;
 }
 
 /* ---- pubsub_bus.c ---- */
-void post_init(struct node *n);
-void post_free(struct node *n);       /* after the clients and their requests */
-bool post_turn(struct node *n);       /* true: there is more, for another turn */
-bool post_lags(const struct node *n); /* publishers should wait */
+void pubsub_init(struct node *n);
+void pubsub_free(struct node *n);       /* after the clients and their requests */
+bool pubsub_end_iteration(struct node *n);       /* true: there is more, for another turn */
+bool pubsub_is_lagging(const struct node *n); /* publishers should wait */
 /* An answer that leaves once every node that is heard knows what has changed here so far. The
  * caller writes the reply. */
-struct request *post_answer(struct client *c, const struct command *cmd);
-bool post_on_frame(struct peer *p, struct bytes payload); /* false: malformed */
-void post_peer_lost(struct peer *p);
+struct request *pubsub_reply_after_sync(struct client *c, const struct command *cmd);
+bool pubsub_on_frame(struct peer *p, struct bytes payload); /* false: malformed */
+void pubsub_peer_lost(struct peer *p);
 
 /* ---- tracking.c ---- */
 
-#define TRACK_RECENT 8192
+#define TRACKING_RECENT_WRITES 8192
 
 struct tracker {
     struct list link; /* tracking->broadcast, or alone */
@@ -117,11 +117,11 @@ struct tracker {
     uint64_t scripts_until; /* answers before this one may be of scripts that it caches */
     bool bcast, optin, optout, noloop;
     bool caching;        /* CLIENT CACHING was said for its next command */
-    bool broken;         /* that other client has gone */
+    bool redirect_broken;         /* that other client has gone */
     struct buf prefixes; /* blobs */
     struct buf batch;    /* keys for its next message, as bulk strings */
     uint32_t batched;
-    const void *batch_of; /* which prefix */
+    const void *batch_prefix; /* which prefix */
 };
 
 struct tracking {
@@ -130,20 +130,20 @@ struct tracking {
     struct map keys;    /* that were read, by their hash, */
     struct list oldest; /* ... and age */
     uint64_t keys_max, items, bytes, prefixes;
-    bool unsure; /* not all nodes tell this one what they write */
+    bool degraded; /* not all nodes tell this one what they write */
     uint64_t flush_at;
-    uint64_t written_at[TRACK_RECENT]; /* by a key's hash: for what is known to be read only
+    uint64_t written_at[TRACKING_RECENT_WRITES]; /* by a key's hash: for what is known to be read only
                                           afterwards */
 };
 
-void track_init(struct node *n);
-void track_begin(struct client *c, const struct tracker *how); /* takes its prefixes */
-void track_end(struct client *c);
+void tracking_init(struct node *n);
+void tracking_begin(struct client *c, const struct tracker *options); /* takes its prefixes */
+void tracking_end(struct client *c);
 /* Of one that tracks, before its command is carried out. */
-void track_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
-void track_replied(
+void tracking_on_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
+void tracking_on_reply(
     struct request *r); /* ... and when it has its reply: what its scripts have read */
-void track_stale(struct node *n, struct bytes keys); /* as node->stale has them */
-void track_turn(struct node *n, bool sure);
+void tracking_invalidate(struct node *n, struct bytes keys); /* as node->stale has them */
+void tracking_end_iteration(struct node *n, bool complete);
 
 #endif

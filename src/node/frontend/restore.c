@@ -8,97 +8,97 @@
 #include "rdb/read.h"
 #include "redis/types/dump.h"
 
-struct undumping {
+struct restore_task {
     struct list link; /* node->undumps */
     struct node *node;
     struct client *client; /* NULL: it is gone */
     struct io_work work;
     struct buf payload, commands;
     int64_t now_ms;
-    enum undumped result;
+    enum restore_worker_result result;
 };
 
-static void undumping_free(struct undumping *u)
+static void restore_task_free(struct restore_task *u)
 {
     list_remove(&u->link);
     buf_deinit(&u->payload), buf_deinit(&u->commands);
     mem_free(u);
 }
 
-void undumps_free(struct node *n)
+void restore_free_all(struct node *n)
 {
-    while (!list_empty(&n->undumps))
-        undumping_free(LIST_OF(n->undumps.next, struct undumping, link));
+    while (!list_empty(&n->restores))
+        restore_task_free(LIST_OF(n->restores.next, struct restore_task, link));
 }
 
 static void run(void *ctx)
 {
-    struct undumping *u = ctx;
-    u->result = undump(u->node->tasks->undumper, buf_bytes(&u->payload), u->now_ms, &u->commands);
+    struct restore_task *u = ctx;
+    u->result = restore_worker_parse(u->node->tasks->restore_worker, buf_bytes(&u->payload), u->now_ms, &u->commands);
 }
 
 static void done(void *ctx)
 {
-    struct undumping *u = ctx;
-    node_begin(u->node);
+    struct restore_task *u = ctx;
+    node_begin_event(u->node);
     if (!u->client) {
-        undumping_free(u);
+        restore_task_free(u);
         return;
     }
     u->client->stalled = false;
-    client_pause(u->client);
+    client_update_pause(u->client);
 }
 
 static void begin(struct client *c, struct bytes payload)
 {
     struct node *n = c->node;
-    struct undumping *u = mem_zalloc(sizeof *u);
-    *u = (struct undumping){
+    struct restore_task *u = mem_zalloc(sizeof *u);
+    *u = (struct restore_task){
         .node = n, .client = c, .payload = buf_copy(payload), .now_ms = n->wall_ms};
-    u->work = (struct io_work){.run = run, .done = done, .ctx = u, .asked = true};
+    u->work = (struct io_work){.run = run, .done = done, .ctx = u, .client_waiting = true};
     buf_u8(&u->commands, RESTORE_COMMANDS);
-    list_push(&n->undumps, &u->link);
-    c->undumping = u;
+    list_push(&n->restores, &u->link);
+    c->restore = u;
     c->stalled = true;
     c->stalled_for_functions = false;
     io_work(n->io, &u->work);
 }
 
 /* What came of it, in memory that lasts until the next command is resolved. */
-static struct bytes take(struct client *c)
+static struct bytes take_result(struct client *c)
 {
     static const uint8_t bad_format = RESTORE_E_FORMAT, no_process = RESTORE_E_PROCESS;
-    struct undumping *u = c->undumping;
+    struct restore_task *u = c->restore;
     struct buf *text = &c->node->scripts.text, was = *text;
-    enum undumped result = u->result;
-    c->undumping = NULL;
+    enum restore_worker_result result = u->result;
+    c->restore = NULL;
     *text = u->commands;
     u->commands = was;
-    undumping_free(u);
-    if (result == UNDUMPED) return buf_bytes(text);
-    return bytes_of(result == UNDUMP_E_FORMAT ? &bad_format : &no_process, 1);
+    restore_task_free(u);
+    if (result == RESTORE_WORKER_OK) return buf_bytes(text);
+    return bytes_of(result == RESTORE_WORKER_E_FORMAT ? &bad_format : &no_process, 1);
 }
 
-enum script_resolved restore_resolve(struct client *c, struct bytes *payload)
+enum resolve_result restore_resolve(struct client *c, struct bytes *payload)
 {
     static const uint8_t wrong = RESTORE_E_SUM;
-    if (c->undumping) {
-        *payload = take(c);
-        return SCRIPT_GO;
+    if (c->restore) {
+        *payload = take_result(c);
+        return RESOLVE_READY;
     }
     if (!rdb_payload_check(*payload)) {
         *payload = bytes_of(&wrong, 1);
-        return SCRIPT_GO;
+        return RESOLVE_READY;
     }
     begin(c, *payload);
-    return SCRIPT_STALL;
+    return RESOLVE_STALLED;
 }
 
-void restore_client_gone(struct client *c)
+void restore_cancel(struct client *c)
 {
-    struct undumping *u = c->undumping;
+    struct restore_task *u = c->restore;
     if (!u) return;
     u->client = NULL;
-    c->undumping = NULL;
-    if (!c->stalled) undumping_free(u);
+    c->restore = NULL;
+    if (!c->stalled) restore_task_free(u);
 }

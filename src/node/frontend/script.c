@@ -12,8 +12,8 @@
 
 #include <stdlib.h>
 
-#define FRESH      (1000 * MS)
-#define ASK_WITHIN (5000 * MS)
+#define LIBRARY_CACHE_NS      (1000 * MS)
+#define FETCH_TIMEOUT_NS (5000 * MS)
 
 #define SCRIPT_LOG_BURST    100 /* lines of all scripts at once, and then one line per interval */
 #define SCRIPT_LOG_INTERVAL (100 * MS)
@@ -77,20 +77,20 @@ void script_deinit(struct node *n)
 static void stall(struct client *c)
 {
     c->stalled = true;
-    c->script_asked = c->script_failed = false;
+    c->script_fetched = c->script_failed = false;
     if (!c->stalled_since) c->stalled_since = c->node->now;
 }
 
 static void unstall(struct client *c, bool failed)
 {
     c->stalled = false;
-    c->script_asked = true;
+    c->script_fetched = true;
     c->script_failed = failed;
-    client_pause(c);
+    client_update_pause(c);
 }
 
 /* Its question may be under way. */
-void script_client_gone(struct client *c)
+void script_client_closed(struct client *c)
 {
     struct node *n = c->node;
     if (!c->stalled) return;
@@ -100,9 +100,9 @@ void script_client_gone(struct client *c)
     }
 }
 
-static void ask(struct node *n, const char *name, struct bytes arg, call_done *done, void *ctx)
+static void send_to_meta_group(struct node *n, const char *name, struct bytes arg, router_done_fn *done, void *ctx)
 {
-    call_group(n, 0, &(struct call){name, &arg, 1, done, ctx, NULL, NULL, ASK_WITHIN});
+    router_send(n, 0, &(struct router_command){name, &arg, 1, done, ctx, NULL, NULL, FETCH_TIMEOUT_NS});
 }
 
 /* ---- libraries ---- */
@@ -136,7 +136,7 @@ static void index_rows(struct scripts *s)
     mem_free(s->name);
     s->name = NULL;
     s->names = 0;
-    while (reader_left(&r) && script_library_get(reader_blob(&r), &l))
+    while (reader_remaining(&r) && script_library_get(reader_blob(&r), &l))
         index_library(s, &l, &capacity);
     if (s->names) qsort(s->name, s->names, sizeof *s->name, by_function);
 }
@@ -159,75 +159,75 @@ static const struct script_name *function_named(const struct scripts *s, struct 
     return found;
 }
 
-static void functions_came(void *ctx, struct outcome got)
+static void on_functions_reply(void *ctx, struct parsed_reply got)
 {
     struct node *n = ctx;
     struct scripts *s = &n->scripts;
-    bool good = got.status == OUTCOME_DONE;
-    if (got.type == OUTCOME_STRING) {
+    bool good = got.status == REPLY_STATUS_OK;
+    if (got.type == REPLY_TYPE_STRING) {
         struct reader r = reader_of(got.bytes);
         s->version = reader_u64(&r);
         buf_clear(&s->rows);
-        buf_append_bytes(&s->rows, reader_take(&r, reader_left(&r)));
+        buf_append_bytes(&s->rows, reader_take(&r, reader_remaining(&r)));
         index_rows(s);
     }
-    *(good ? &s->asked_at : &s->failed_at) = s->asking_at;
-    s->asking_at = 0;
+    *(good ? &s->requested_at : &s->failed_at) = s->pending_since;
+    s->pending_since = 0;
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         if (c->stalled && c->stalled_for_functions) unstall(c, !good);
     }
 }
 
-static void ask_for_functions(struct node *n)
+static void fetch_functions(struct node *n)
 {
     struct scripts *s = &n->scripts;
     struct buf version = {0};
-    if (s->asking_at) return;
-    s->asking_at = n->now;
-    buf_u64(&version, s->asked_at ? s->version : UINT64_MAX);
-    ask(n, "synod|functions", buf_bytes(&version), functions_came, n);
+    if (s->pending_since) return;
+    s->pending_since = n->now;
+    buf_u64(&version, s->requested_at ? s->version : UINT64_MAX);
+    send_to_meta_group(n, "synod|functions", buf_bytes(&version), on_functions_reply, n);
     buf_deinit(&version);
 }
 
 /* ---- resolving ---- */
 
-static enum script_resolved resolve_function(struct client *c, struct bytes *name)
+static enum resolve_result resolve_function(struct client *c, struct bytes *name)
 {
     struct node *n = c->node;
     struct scripts *s = &n->scripts;
     const struct script_name *found = function_named(s, *name);
-    bool changed = s->asked_at <= s->changed_at;
-    bool fresh = s->asked_at && !changed && n->now < s->asked_at + FRESH;
-    bool asked_for_it = c->stalled_since && !changed && s->asked_at >= c->stalled_since;
-    if (c->script_failed) return SCRIPT_ANSWERED;
-    if (!asked_for_it && !(fresh && found)) {
+    bool changed = s->requested_at <= s->changed_at;
+    bool fresh = s->requested_at && !changed && n->now < s->requested_at + LIBRARY_CACHE_NS;
+    bool fetched_since_stall = c->stalled_since && !changed && s->requested_at >= c->stalled_since;
+    if (c->script_failed) return RESOLVE_REJECTED;
+    if (!fetched_since_stall && !(fresh && found)) {
         stall(c);
         c->stalled_for_functions = true;
-        ask_for_functions(n);
-        return SCRIPT_STALL;
+        fetch_functions(n);
+        return RESOLVE_STALLED;
     }
     if (!found) {
         /* The leader runs the text after a line feed as the library's code (redis/command/script.h), so
          * none may come from the client. Without one it answers "Function not found". */
         const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
         if (line_feed) name->size = (size_t)(line_feed - name->data);
-        return SCRIPT_GO;
+        return RESOLVE_READY;
     }
     buf_clear(&s->text);
     script_put_function(&s->text, found->function, found->code);
     *name = buf_bytes(&s->text);
-    return SCRIPT_GO;
+    return RESOLVE_READY;
 }
 
-static void body_came(void *ctx, struct outcome got)
+static void on_body_reply(void *ctx, struct parsed_reply got)
 {
     struct client *c = ctx;
-    if (got.type == OUTCOME_STRING) script_engine_keep(c->node->scripts.engine, got.bytes);
-    unstall(c, got.status != OUTCOME_DONE);
+    if (got.type == REPLY_TYPE_STRING) script_engine_cache_add(c->node->scripts.engine, got.bytes);
+    unstall(c, got.status != REPLY_STATUS_OK);
 }
 
-static void ask_for_body(struct client *c, struct bytes sha)
+static void fetch_body(struct client *c, struct bytes sha)
 {
     char lower[SHA1_HEX];
     for (size_t i = 0; i < sizeof lower; i++) {
@@ -236,21 +236,21 @@ static void ask_for_body(struct client *c, struct bytes sha)
     }
     stall(c);
     c->stalled_for_functions = false;
-    ask(c->node, "synod|script", bytes_of(lower, sizeof lower), body_came, c);
+    send_to_meta_group(c->node, "synod|script", bytes_of(lower, sizeof lower), on_body_reply, c);
 }
 
-static enum script_resolved resolve_sha(struct client *c, struct bytes *name, struct bytes *sha)
+static enum resolve_result resolve_sha(struct client *c, struct bytes *name, struct bytes *sha)
 {
     struct bytes body;
     if (script_engine_body(c->node->scripts.engine, *sha, &body)) {
         *name = name->size == strlen("evalsha") ? BYTES("EVAL") : BYTES("EVAL_RO");
         *sha = body;
-        return SCRIPT_GO;
+        return RESOLVE_READY;
     }
-    if (c->script_failed) return SCRIPT_ANSWERED;
-    if (c->script_asked || sha->size != SHA1_HEX) return SCRIPT_GO; /* which says NOSCRIPT */
-    ask_for_body(c, *sha);
-    return SCRIPT_STALL;
+    if (c->script_failed) return RESOLVE_REJECTED;
+    if (c->script_fetched || sha->size != SHA1_HEX) return RESOLVE_READY; /* which says NOSCRIPT */
+    fetch_body(c, *sha);
+    return RESOLVE_STALLED;
 }
 
 /* SCRIPT EXISTS: what this node has met is known, too. */
@@ -267,42 +267,42 @@ static void mark_known(struct node *n, struct cmd_args *a)
 
 bool script_may_write(struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
-    struct script_head head = {.flags = SCRIPT_NO_WRITES};
+    struct shebang head = {.flags = SCRIPT_NO_WRITES};
     struct buf error = {0};
     struct bytes body = a->v[1];
     if (cmd->kind == CMD_IS_FCALL) {
         const struct script_name *found = function_named(&n->scripts, body);
         if (found) head.flags = found->flags;
     } else if (cmd->kind == CMD_IS_EVAL || script_engine_body(n->scripts.engine, a->v[1], &body)) {
-        (void)script_head_of_script(body, &head, &error);
+        (void)shebang_parse_script(body, &head, &error);
     }
     buf_deinit(&error);
     return !(head.flags & SCRIPT_NO_WRITES);
 }
 
-enum script_resolved script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
+enum resolve_result script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
 {
     struct node *n = c->node;
-    enum script_resolved resolved = SCRIPT_GO;
+    enum resolve_result resolved = RESOLVE_READY;
     if (cmd->flags & CMD_LIBRARY) n->scripts.changed_at = n->now;
     switch (cmd->kind) {
-    case CMD_IS_EVAL: script_engine_keep(n->scripts.engine, a->v[1]); break;
+    case CMD_IS_EVAL: script_engine_cache_add(n->scripts.engine, a->v[1]); break;
     case CMD_IS_EVALSHA: resolved = resolve_sha(c, &a->v[0], &a->v[1]); break;
     case CMD_IS_FCALL: resolved = resolve_function(c, &a->v[1]); break;
     case CMD_IS_RESTORE: resolved = restore_resolve(c, &a->v[3]); break;
     case CMD_IS_SCRIPT_EXISTS: mark_known(n, a); break;
-    case CMD_IS_SCRIPT_FLUSH: script_engine_forget(n->scripts.engine); break;
-    default: return SCRIPT_GO;
+    case CMD_IS_SCRIPT_FLUSH: script_engine_cache_clear(n->scripts.engine); break;
+    default: return RESOLVE_READY;
     }
-    if (resolved == SCRIPT_ANSWERED)
+    if (resolved == RESOLVE_REJECTED)
         c->closing = true; /* group 0 is down: see client.c, hangs_up */
-    if (resolved != SCRIPT_STALL) script_settled(c);
+    if (resolved != RESOLVE_STALLED) script_reset_lookup(c);
     return resolved;
 }
 
-void script_settled(struct client *c)
+void script_reset_lookup(struct client *c)
 {
     c->stalled_since = 0;
-    c->script_asked = c->script_failed = false;
-    restore_client_gone(c);
+    c->script_fetched = c->script_failed = false;
+    restore_cancel(c);
 }

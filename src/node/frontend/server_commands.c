@@ -12,7 +12,7 @@
 
 /* ---- connection ---- */
 
-static void pong_as_message(struct local *l)
+static void pong_as_message(struct local_context *l)
 {
     reply_array(l->out, 2);
     reply_bulk_str(l->out, "pong");
@@ -20,13 +20,13 @@ static void pong_as_message(struct local *l)
 }
 
 /* Whoever waits for PONG sends commands next. */
-static void local_ping(struct local *l)
+static void local_ping(struct local_context *l)
 {
-    if (!l->n->taking_part)
+    if (!l->n->active)
         reply_error(l->out, TEXT_NOT_JOINED);
     else if (l->a->count > 2)
         reply_error(l->out, "ERR wrong number of arguments for 'ping' command");
-    else if (l->c->listener && l->c->version == 2)
+    else if (l->c->subscriber && l->c->version == 2)
         pong_as_message(l);
     else if (l->a->count == 2)
         reply_bulk(l->out, l->a->v[1]);
@@ -34,23 +34,23 @@ static void local_ping(struct local *l)
         reply_simple(l->out, "PONG");
 }
 
-static void local_echo(struct local *l)
+static void local_echo(struct local_context *l)
 {
     reply_bulk(l->out, l->a->v[1]);
 }
 
-static void local_quit(struct local *l)
+static void local_quit(struct local_context *l)
 {
     reply_ok(l->out);
     l->c->closing = true;
 }
 
-static void local_ok(struct local *l)
+static void local_ok(struct local_context *l)
 {
     reply_ok(l->out);
 }
 
-static void local_reset(struct local *l)
+static void local_reset(struct local_context *l)
 {
     struct client *c = l->c;
     c->version = l->out->version = 2;
@@ -60,92 +60,92 @@ static void local_reset(struct local *l)
     auth_begin(c);
     list_remove(&c->monitor);
     c->readonly = c->no_evict = c->no_touch = false;
-    c->moves = CLIENT_STAYS;
+    c->handoff = CLIENT_HANDOFF_OFF;
     multi_free(c);
-    listener_free(c);
-    track_end(c);
-    session_free(c);
+    subscriber_free(c);
+    tracking_end(c);
+    txn_session_free(c);
     reply_simple(l->out, "RESET");
 }
 
-static void local_begin(struct local *l)
+static void local_begin(struct local_context *l)
 {
-    session_begin(l->c, l->a, l->out);
+    txn_session_begin(l->c, l->a, l->out);
 }
 
-static void local_commit(struct local *l)
+static void local_commit(struct local_context *l)
 {
-    session_commit(l->c, l->cmd, l->a, (struct bytes){0}, l->out);
+    txn_session_commit(l->c, l->cmd, l->a, (struct bytes){0}, l->out);
 }
 
-static void local_rollback(struct local *l)
+static void local_rollback(struct local_context *l)
 {
-    session_rollback(l->c, l->a, l->out);
+    txn_session_rollback(l->c, l->a, l->out);
 }
 
-static void local_savepoint(struct local *l)
+static void local_savepoint(struct local_context *l)
 {
-    session_savepoint(l->c, l->a, l->out);
+    txn_session_savepoint(l->c, l->a, l->out);
 }
 
-static void local_multi(struct local *l)
+static void local_multi(struct local_context *l)
 {
     multi_begin(l->c, l->out);
 }
 
-static void local_exec(struct local *l)
+static void local_exec(struct local_context *l)
 {
-    multi_end_exec(l->c, false, (struct bytes){0}, l->out);
+    multi_send_exec(l->c, false, (struct bytes){0}, l->out);
 }
 
-static void local_idempotent(struct local *l)
+static void local_idempotent(struct local_context *l)
 {
-    once_ask(l->c, l->a, l->out);
+    idempotency_dispatch(l->c, l->a, l->out);
 }
 
-static void local_discard(struct local *l)
+static void local_discard(struct local_context *l)
 {
     multi_discard(l->c, l->out);
 }
 
-static void local_watch(struct local *l)
+static void local_watch(struct local_context *l)
 {
     multi_watch_keys(l->c, l->a, l->out);
 }
 
-static void local_unwatch(struct local *l)
+static void local_unwatch(struct local_context *l)
 {
     multi_unwatch(l->c, l->out);
 }
 
-static void local_select(struct local *l)
+static void local_select(struct local_context *l)
 {
-    int64_t db = database_named(l->a);
+    int64_t db = database_of_select(l->a);
     if (!client_may_select(l->c, db, l->out)) return;
     l->c->db = (uint8_t)db;
     reply_ok(l->out);
 }
 
-static void local_swapdb(struct local *l)
+static void local_swapdb(struct local_context *l)
 {
     reply_error(l->out,
                 "ERR SWAPDB is not supported: a key is stored with the number of its database, so "
                 "all would have to be written again, in all groups at one moment");
 }
 
-static void local_auth(struct local *l)
+static void local_auth(struct local_context *l)
 {
     if (l->a->count > 3)
         reply_error(l->out, ERR_SYNTAX);
     else if (l->a->count == 2 && l->n->access.users->user[0]->nopass)
         reply_error(l->out, "ERR AUTH <password> called without any password configured for the "
                             "default user. Are you sure your configuration is correct?");
-    else if (auth_check(l->c, l->a->count == 3 ? l->a->v[1] : BYTES("default"),
+    else if (auth_login(l->c, l->a->count == 3 ? l->a->v[1] : BYTES("default"),
                         l->a->v[l->a->count - 1], l->out))
         reply_ok(l->out);
 }
 
-static void local_hello(struct local *l)
+static void local_hello(struct local_context *l)
 {
     struct client *c = l->c;
     uint8_t version = c->version;
@@ -178,27 +178,27 @@ static void local_hello(struct local *l)
             return;
         }
     }
-    if (auth && !auth_check(c, l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
-    if (c->stranger) {
+    if (auth && !auth_login(c, l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
+    if (c->needs_auth) {
         reply_error(l->out, "NOAUTH HELLO must be called with the client already authenticated, or "
                             "with AUTH <user> <pass> behind its version");
         return;
     }
-    if (name.size >= sizeof c->name || !word_is_plain(name)) {
+    if (name.size >= sizeof c->name || !name_is_printable(name)) {
         reply_error(l->out,
                     "ERR Client names cannot contain spaces, newlines or special characters.");
         return;
     }
-    if (name.size) copy_word(c->name, sizeof c->name, name);
+    if (name.size) copy_to_string(c->name, sizeof c->name, name);
     c->version = l->out->version = version;
-    c->pushes_after = c->answer_seq + c->answer_count + 1; /* they are of that version */
+    c->pushes_after = c->reply_seq + c->reply_count + 1; /* they are of that version */
     reply_map(l->out, 7);
     reply_bulk_str(l->out, "server"), reply_bulk_str(l->out, "redis");
     reply_bulk_str(l->out, "version"), reply_bulk_str(l->out, "7.2.0");
     reply_bulk_str(l->out, "proto"), reply_i64(l->out, version);
     reply_bulk_str(l->out, "id"), reply_i64(l->out, (int64_t)c->id);
     reply_bulk_str(l->out, "mode"),
-        reply_bulk_str(l->out, ring_is_cluster(l->n) ? "cluster" : "standalone");
+        reply_bulk_str(l->out, node_has_peers(l->n) ? "cluster" : "standalone");
     reply_bulk_str(l->out, "role"), reply_bulk_str(l->out, "master");
     reply_bulk_str(l->out, "modules"), reply_array(l->out, 0);
 }
@@ -207,24 +207,24 @@ static void local_hello(struct local *l)
 
 /* READONLY [MAXLAG ms]: reads may be answered by this node's replicas, that much staler than their
  * leaders at most. */
-static void local_readonly(struct local *l)
+static void local_readonly(struct local_context *l)
 {
     int64_t ms = LAG_MAX_MS;
-    bool told = l->a->count == 3 && arg_is(l, 1, "maxlag") && bytes_to_i64(l->a->v[2], &ms);
-    if (l->a->count != 1 && !told) {
+    bool has_maxlag = l->a->count == 3 && arg_is(l, 1, "maxlag") && bytes_to_i64(l->a->v[2], &ms);
+    if (l->a->count != 1 && !has_maxlag) {
         reply_error(l->out, ERR_SYNTAX);
     } else if (ms < 0 || ms > 3600000) {
         reply_error(l->out, "ERR MAXLAG is 0 to 3600000 milliseconds; a replica is told how far "
                             "its leader is twice a "
                             "second, so less than 600 mostly reads at the leader");
     } else {
-        client_reads_only(l->c);
+        client_set_readonly(l->c);
         l->c->lag_max_ms = (uint32_t)ms;
         reply_ok(l->out);
     }
 }
 
-static void local_readwrite(struct local *l)
+static void local_readwrite(struct local_context *l)
 {
     l->c->readonly = false;
     reply_ok(l->out);
@@ -232,22 +232,22 @@ static void local_readwrite(struct local *l)
 
 /* ---- server ---- */
 
-static void local_command_family(struct local *l)
+static void local_command_family(struct local_context *l)
 {
     command_command(l->a, l->out);
 }
 
-static void local_help(struct local *l)
+static void local_help(struct local_context *l)
 {
     command_help(l->cmd->parent, l->out);
 }
 
-static void local_info(struct local *l)
+static void local_info(struct local_context *l)
 {
     info_command(l->c, l->a, l->out);
 }
 
-static void local_time(struct local *l)
+static void local_time(struct local_context *l)
 {
     int64_t ms = l->n->wall_ms; /* by which keys expire */
     reply_array(l->out, 2);
@@ -256,18 +256,18 @@ static void local_time(struct local *l)
 }
 
 /* Who is told OK goes on to copy a file. */
-static void local_save(struct local *l)
+static void local_save(struct local_context *l)
 {
     reply_error(l->out,
                 "ERR all that was acknowledged is on disk; for a dump run `synod export FILE.rdb`");
 }
 
-static void local_lastsave(struct local *l)
+static void local_lastsave(struct local_context *l)
 {
     reply_i64(l->out, l->n->wall_ms / 1000); /* what is acknowledged is on disk already */
 }
 
-static void local_lolwut(struct local *l)
+static void local_lolwut(struct local_context *l)
 {
     reply_verbatim(
         l->out,
@@ -276,7 +276,7 @@ static void local_lolwut(struct local *l)
             "\n"));
 }
 
-static void local_role(struct local *l)
+static void local_role(struct local_context *l)
 {
     reply_array(l->out, 3);
     reply_bulk_str(l->out, "master");
@@ -286,29 +286,29 @@ static void local_role(struct local *l)
 
 /* SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]. One that works answers nothing: the connection
  * ends. */
-static void local_shutdown(struct local *l)
+static void local_shutdown(struct local_context *l)
 {
     static const char *const words[] = {"nosave", "save", "now", "force", "abort"};
     enum { NOSAVE = 1, SAVE = 2, ABORT = 16 };
-    unsigned said = 0;
+    unsigned options = 0;
     for (uint32_t i = 1; i < l->a->count; i++) {
         unsigned word = 0;
         while (word < 5 && !arg_is(l, i, words[word])) word++;
-        said |= 1u << word; /* none of them: a bit of its own */
+        options |= 1u << word; /* none of them: a bit of its own */
     }
-    bool both = said & NOSAVE && said & SAVE;
-    if (said > ABORT || both) {
+    bool both = options & NOSAVE && options & SAVE;
+    if (options > ABORT || both) {
         reply_error(l->out, ERR_SYNTAX);
-    } else if (said == ABORT) {
-        reply_error(l->out, l->n->shutdown_asked ? "ERR the shutdown has begun, and goes on"
+    } else if (options == ABORT) {
+        reply_error(l->out, l->n->shutdown_requested ? "ERR the shutdown has begun, and goes on"
                                                  : "ERR No shutdown in progress.");
     } else {
-        l->n->shutdown_asked = true;
+        l->n->shutdown_requested = true;
         l->c->closing = true;
     }
 }
 
-static void local_debug_digest(struct local *l)
+static void local_debug_digest(struct local_context *l)
 {
     uint64_t sum = 0, position, digest, keys;
     for (uint32_t i = 0; i < l->n->group_count; i++)
@@ -318,12 +318,12 @@ static void local_debug_digest(struct local *l)
     reply_simple(l->out, text);
 }
 
-static void local_debug_protocol(struct local *l)
+static void local_debug_protocol(struct local_context *l)
 {
     reply_sample(l->out, l->a->v[2], true);
 }
 
-static void local_debug_sleep(struct local *l)
+static void local_debug_sleep(struct local_context *l)
 {
     long double seconds;
     if (!bytes_to_double(l->a->v[2], &seconds) || seconds < 0 || seconds > 3600) {
@@ -333,7 +333,7 @@ static void local_debug_sleep(struct local *l)
     request_sleep(l->c, l->cmd, l->a, (uint64_t)(seconds * 1e9L));
 }
 
-static void local_wait(struct local *l)
+static void local_wait(struct local_context *l)
 {
     int64_t replicas, timeout;
     if (!bytes_to_i64(l->a->v[1], &replicas) || !bytes_to_i64(l->a->v[2], &timeout)) {
@@ -346,7 +346,7 @@ static void local_wait(struct local *l)
 }
 
 /* WAITAOF numlocal numreplicas timeout: what is acknowledged is on this leader's disk. */
-static void local_waitaof(struct local *l)
+static void local_waitaof(struct local_context *l)
 {
     int64_t disks, timeout, ignored;
     struct bytes v[] = {BYTES("WAIT"), l->a->v[2], l->a->v[3]};
@@ -364,17 +364,17 @@ static void local_waitaof(struct local *l)
     }
 }
 
-static void local_spread(struct local *l)
+static void local_fanout(struct local_context *l)
 {
-    request_spread(l->c, l->cmd, l->a);
+    request_fanout(l->c, l->cmd, l->a);
 }
 
-static void local_trace(struct local *l)
+static void local_trace(struct local_context *l)
 {
     request_trace(l->c, l->a, l->out);
 }
 
-static void local_synod_status(struct local *l)
+static void local_synod_status(struct local_context *l)
 {
     struct buf text = {0};
     status_json(l->n, &text);
@@ -382,7 +382,7 @@ static void local_synod_status(struct local *l)
     buf_deinit(&text);
 }
 
-static void local_synod_digest(struct local *l)
+static void local_synod_digest(struct local_context *l)
 {
     struct buf text = {0};
     int64_t group = UINT32_MAX;
@@ -397,7 +397,7 @@ static void local_synod_digest(struct local *l)
     buf_deinit(&text);
 }
 
-static void local_synod_rebuild(struct local *l)
+static void local_synod_rebuild(struct local_context *l)
 {
     int64_t id;
     struct group *g =
@@ -411,11 +411,11 @@ static void local_synod_rebuild(struct local *l)
     reply_ok(l->out);
 }
 
-static void local_synod_hot(struct local *l)
+static void local_synod_hot(struct local_context *l)
 {
-    const struct usage *u = &l->n->usage;
+    const struct command_stats *u = &l->n->command_stats;
     size_t count = 0, before = l->out->out->size;
-    sample_cool(l->n);
+    hot_keys_decay(l->n);
     for (const struct hot_key *k = u->hot; k < u->hot + sizeof u->hot / sizeof *k; k++) {
         struct bytes name = bytes_of(k->name, k->size);
         if (k->weight < 2 || !user_may_read(l->c->user, k->db, name)) continue;
@@ -426,86 +426,86 @@ static void local_synod_hot(struct local *l)
     }
     size_t head = l->out->out->size;
     reply_array(l->out, count);
-    reply_lift(l->out, head, before);
+    reply_move_header(l->out, head, before);
 }
 
-static void local_synod_plan(struct local *l)
+static void local_synod_plan(struct local_context *l)
 {
     struct buf text = {0};
-    driver_plan(l->n, &text);
+    placement_driver_describe_plan(l->n, &text);
     reply_bulk(l->out, buf_bytes(&text));
     buf_deinit(&text);
 }
 
 /* ---- counts ---- */
 
-static void local_config_resetstat(struct local *l)
+static void local_config_resetstat(struct local_context *l)
 {
     l->n->stats = (struct node_stats){0};
-    usage_clear(l->n);
-    io_turns_forget(l->n->io);
+    command_stats_reset(l->n);
+    io_reset_loop_stats(l->n->io);
     reply_ok(l->out);
 }
 
 /* ---- LATENCY, MEMORY, SLOWLOG ---- */
 
-static void local_empty_array(struct local *l)
+static void local_empty_array(struct local_context *l)
 {
     reply_array(l->out, 0);
 }
 
-static void local_zero(struct local *l)
+static void local_zero(struct local_context *l)
 {
     reply_i64(l->out, 0);
 }
 
-static void local_latency_histogram(struct local *l)
+static void local_latency_histogram(struct local_context *l)
 {
-    usage_histograms(l->n, l->a, l->out);
+    command_stats_reply_histograms(l->n, l->a, l->out);
 }
 
-static void local_latency_doctor(struct local *l)
+static void local_latency_doctor(struct local_context *l)
 {
     reply_verbatim(l->out, BYTES("See SLOWLOG GET, INFO (log_write_*) and `synod status`: synod "
                                  "keeps no latency events of its own.\n"));
 }
 
-static void local_memory_doctor(struct local *l)
+static void local_memory_doctor(struct local_context *l)
 {
     reply_verbatim(l->out,
                    BYTES("Memory is bounded by the node's settings; INFO memory has the parts.\n"));
 }
 
-static void local_memory_stats(struct local *l)
+static void local_memory_stats(struct local_context *l)
 {
-    size_t recent = 0;
+    size_t memtable_bytes = 0;
     for (uint32_t i = 0; i < l->n->group_count; i++)
-        if (l->n->group[i]->shard) recent += space_memory(l->n->group[i]->shard->space);
+        if (l->n->group[i]->shard) memtable_bytes += layers_memory(l->n->group[i]->shard->layers);
     reply_map(l->out, 2);
-    reply_bulk_str(l->out, "recent.bytes"), reply_i64(l->out, (int64_t)recent);
-    reply_bulk_str(l->out, "recent.limit"), reply_i64(l->out, (int64_t)l->n->config.memory_bytes);
+    reply_bulk_str(l->out, "recent.bytes"), reply_i64(l->out, (int64_t)memtable_bytes);
+    reply_bulk_str(l->out, "recent.limit"), reply_i64(l->out, (int64_t)l->n->config.memtable_bytes);
 }
 
-static void local_slowlog_get(struct local *l)
+static void local_slowlog_get(struct local_context *l)
 {
     int64_t want = 10;
     if (l->a->count > 2 && (!bytes_to_i64(l->a->v[2], &want) || want < -1))
         reply_error(l->out, "ERR count should be greater than or equal to -1");
     else
-        usage_slow(l->n, want, l->out);
+        slowlog_reply(l->n, want, l->out);
 }
 
-static void local_txn_list(struct local *l)
+static void local_txn_list(struct local_context *l)
 {
     txn_list(l->n, l->out);
 }
 
-static void local_txn_status(struct local *l)
+static void local_txn_status(struct local_context *l)
 {
     txn_status(l->c, l->cmd, l->a, l->out);
 }
 
-static void local_script_kill(struct local *l)
+static void local_script_kill(struct local_context *l)
 {
     if (txn_kill_scripts(l->n))
         reply_ok(l->out);
@@ -513,12 +513,12 @@ static void local_script_kill(struct local *l)
         reply_error(l->out, "NOTBUSY No scripts in execution right now.");
 }
 
-static void local_slowlog_len(struct local *l)
+static void local_slowlog_len(struct local_context *l)
 {
-    reply_i64(l->out, (int64_t)usage_slow_entries(l->n));
+    reply_i64(l->out, (int64_t)slowlog_length(l->n));
 }
 
-static void local_slowlog_reset(struct local *l)
+static void local_slowlog_reset(struct local_context *l)
 {
     l->n->slow_count = 0;
     reply_ok(l->out);
@@ -526,7 +526,7 @@ static void local_slowlog_reset(struct local *l)
 
 /* ---- dispatch ---- */
 
-static const struct local_row locals[] = {
+static const struct local_handler server_handlers[] = {
     {"ping", local_ping},
     {"asking", local_ok},
     {"auth", local_auth},
@@ -535,7 +535,7 @@ static const struct local_row locals[] = {
     {"bgsave", local_save},
     {"save", local_save},
     {"commit", local_commit},
-    {"delmatch", local_spread},
+    {"delmatch", local_fanout},
     {"discard", local_discard},
     {"echo", local_echo},
     {"exec", local_exec},
@@ -600,30 +600,30 @@ static const struct local_row locals[] = {
     {0},
 };
 
-static void bind_row(struct node *n, const char *name, const struct local_row *row)
+static void bind_handler(struct node *n, const char *name, const struct local_handler *row)
 {
     const struct command *cmd = command_named(name);
     ASSERT(cmd && cmd->flags & CMD_LOCAL);
-    n->locals[command_index(cmd)] = row;
+    n->server_commands[command_index(cmd)] = row;
 }
 
 static void bind_help(void *ctx, const struct command *cmd)
 {
-    static const struct local_row help = {"help", local_help};
+    static const struct local_handler help = {"help", local_help};
     char name[COMMAND_NAME_MAX];
     if (!(cmd->flags & CMD_CONTAINER)) return;
     snprintf(name, sizeof name, "%s|help", cmd->name);
     cmd = command_named(name);
-    if (cmd && cmd->flags & CMD_LOCAL) bind_row(ctx, name, &help);
+    if (cmd && cmd->flags & CMD_LOCAL) bind_handler(ctx, name, &help);
 }
 
-void locals_init(struct node *n)
+void local_handlers_init(struct node *n)
 {
-    const struct local_row *all[] = {locals,         acl_locals,      audit_locals, client_locals,
-                                     cluster_locals, config_locals,   job_locals,   leave_locals,
-                                     pubsub_locals,  snapshot_locals, track_locals};
-    n->locals = mem_zalloc(command_rows() * sizeof *n->locals);
+    const struct local_handler *all[] = {server_handlers,         acl_handlers,      audit_handlers, client_handlers,
+                                     cluster_handlers, config_handlers,   job_handlers,   shutdown_handlers,
+                                     pubsub_handlers,  snapshot_handlers, tracking_handlers};
+    n->server_commands = mem_zalloc(command_rows() * sizeof *n->server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
-        for (const struct local_row *row = all[i]; row->name; row++) bind_row(n, row->name, row);
+        for (const struct local_handler *row = all[i]; row->name; row++) bind_handler(n, row->name, row);
     (void)command_children(NULL, bind_help, n);
 }

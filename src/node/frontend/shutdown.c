@@ -5,31 +5,31 @@
 #include "node/frontend/server_commands.h"
 
 #define MOVE_SECONDS  2 /* that clients, and leaderships, have to go elsewhere */
-#define FINISH_WITHIN (2000 * MS)
-#define START_WITHIN  (1000 * MS) /* a queued transaction needs the rest to finish */
-#define QUIET_FOR     (50 * MS)   /* no peer has asked: all know that it leads nothing */
+#define FINISH_TIMEOUT_NS (2000 * MS)
+#define TXN_START_TIMEOUT_NS  (1000 * MS) /* a queued transaction needs the rest to finish */
+#define QUIET_PERIOD_NS     (50 * MS)   /* no peer has asked: all know that it leads nothing */
 
-static void maint_notifications(struct local *l)
+static void maint_notifications(struct local_context *l)
 {
     bool on = arg_is(l, 2, "on"), typed = l->a->count == 5 && arg_is(l, 3, "moving-endpoint-type");
     if ((!on && !arg_is(l, 2, "off")) || (l->a->count > 3 && !typed))
         return reply_error(l->out, ERR_SYNTAX);
     if (on && l->c->version != 3)
         return reply_error(l->out, "ERR notifications are pushed, which takes RESP3: say HELLO 3");
-    l->c->moves = !on ? CLIENT_STAYS : arg_is(l, 4, "none") ? CLIENT_MOVES_ALONE : CLIENT_MOVES;
+    l->c->handoff = !on ? CLIENT_HANDOFF_OFF : arg_is(l, 4, "none") ? CLIENT_HANDOFF_NO_ADDRESS : CLIENT_HANDOFF_ON;
     reply_ok(l->out);
 }
 
-const struct local_row leave_locals[] = {{"client|maint_notifications", maint_notifications}, {0}};
+const struct local_handler shutdown_handlers[] = {{"client|maint_notifications", maint_notifications}, {0}};
 
 /* Clients spread over all that can take them. 0: there is none. */
-static uint16_t other_home(struct node *n, const struct client *c)
+static uint16_t pick_target_node(struct node *n, const struct client *c)
 {
-    for (uint16_t i = 0; i < n->node_max; i++) {
-        uint16_t id = (uint16_t)((c->id + i) % n->node_max + 1);
+    for (uint16_t i = 0; i < n->node_id_max; i++) {
+        uint16_t id = (uint16_t)((c->id + i) % n->node_id_max + 1);
         const struct ring_node *row = &n->ring_node[id];
-        if (row->state == RING_NODE_SERVING && !row->witness && ring_node_heard(n, id) &&
-            peer_takes_leaders(n, id))
+        if (row->state == RING_NODE_SERVING && !row->witness && node_is_reachable(n, id) &&
+            peer_accepts_leadership(n, id))
             return id;
     }
     return 0;
@@ -39,11 +39,11 @@ static uint16_t other_home(struct node *n, const struct client *c)
  * end, which all clients notice. */
 static bool may_move(const struct client *c)
 {
-    return c->version == 3 && !c->db && !c->listener && list_empty(&c->monitor) && !c->session &&
-           !multi_any(c) && !c->closing;
+    return c->version == 3 && !c->db && !c->subscriber && list_empty(&c->monitor) && !c->session &&
+           !multi_is_active(c) && !c->closing;
 }
 
-static void tell_to_move(struct client *c, uint16_t home)
+static void send_moving(struct client *c, uint16_t target)
 {
     struct buf text = {0};
     struct reply out = {&text, 3};
@@ -51,45 +51,45 @@ static void tell_to_move(struct client *c, uint16_t home)
     reply_bulk_str(&out, "MOVING");
     reply_i64(&out, c->node->wall_ms); /* a number that rises, from node to node too */
     reply_i64(&out, MOVE_SECONDS);
-    c->moves == CLIENT_MOVES ? reply_bulk_str(&out, client_address_of(c, home).text)
+    c->handoff == CLIENT_HANDOFF_ON ? reply_bulk_str(&out, client_address_of(c, target).text)
                              : reply_nil(&out);
-    client_tell(c, buf_bytes(&text));
+    client_push(c, buf_bytes(&text));
     buf_deinit(&text);
-    c->moves = CLIENT_TOLD;
+    c->handoff = CLIENT_HANDOFF_SENT;
 }
 
-uint32_t leave_tell(struct node *n)
+uint32_t shutdown_notify_clients(struct node *n)
 {
-    uint32_t told = 0;
-    if (n->config.redirect || n->config.clients_stay) return 0; /* those have a map of their own */
+    uint32_t notified = 0;
+    if (n->config.redirect || n->config.no_client_handoff) return 0; /* those have a map of their own */
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
-        bool asks = c->moves == CLIENT_MOVES || c->moves == CLIENT_MOVES_ALONE;
-        uint16_t home = asks && may_move(c) ? other_home(n, c) : 0;
-        if (home) tell_to_move(c, home);
-        told += c->moves == CLIENT_TOLD;
+        bool opted_in = c->handoff == CLIENT_HANDOFF_ON || c->handoff == CLIENT_HANDOFF_NO_ADDRESS;
+        uint16_t target = opted_in && may_move(c) ? pick_target_node(n, c) : 0;
+        if (target) send_moving(c, target);
+        notified += c->handoff == CLIENT_HANDOFF_SENT;
     }
-    return told;
+    return notified;
 }
 
 /* Leaderships may come while it stops. True: one is on its way to another node. */
-static bool hands_over(struct node *n)
+static bool transfer_leaderships(struct node *n)
 {
     bool any = false;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        if (g->leading && !paxos_transferring(g->px)) group_give_away(g);
+        if (g->leading && !paxos_transferring(g->px)) group_hand_over_to_best(g);
         any |= g->leading && (g->successor || paxos_transferring(g->px));
     }
     return any;
 }
 
 /* Returns true if the client only waits for something that will not be executed any more. */
-static bool waits_in_vain(const struct client *c)
+static bool waits_for_nothing(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    bool too_late = c->node->now > c->node->leave.since + START_WITHIN;
-    return block_waits(r) || (too_late && r && c->answer_count == 1 && txn_is_queued(r));
+    bool too_late = c->node->now > c->node->shutdown.since + TXN_START_TIMEOUT_NS;
+    return blocked_is_waiting(r) || (too_late && r && c->reply_count == 1 && txn_is_queued(r));
 }
 
 static void close_clients(struct node *n)
@@ -98,41 +98,41 @@ static void close_clients(struct node *n)
         struct client *c = LIST_OF(l, struct client, link);
         next = l->next;
         c->closing = true;
-        waits_in_vain(c) ? client_hang_up(c, true) : client_release(c);
+        waits_for_nothing(c) ? client_disconnect(c, true) : client_flush_replies(c);
     }
 }
 
 void node_resign(struct node *n)
 {
-    node_begin(n);
+    node_begin_event(n);
     node_log(n, LOG_LEVEL_INFO,
              "shutting down: handing leaderships and clients over to other nodes");
-    n->leave.since = n->now;
+    n->shutdown.since = n->now;
     n->stopping = true;
     n->state_at = 0;
-    (void)hands_over(n);
+    (void)transfer_leaderships(n);
 }
 
 bool node_stop(struct node *n)
 {
-    struct leave *v = &n->leave;
+    struct shutdown_state *v = &n->shutdown;
     if (!n->stopping) node_resign(n);
-    node_begin(n);
-    if (!node_every(n, &v->look_at, TICK)) return false;
-    bool leads = hands_over(n);
+    node_begin_event(n);
+    if (!node_every(n, &v->check_at, TICK)) return false;
+    bool leads = transfer_leaderships(n);
     if (n->client_listener) {
-        if ((leave_tell(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS) return false;
+        if ((shutdown_notify_clients(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS) return false;
         io_unlisten(n->io, n->client_listener);
         if (n->tls_listener) io_unlisten(n->io, n->tls_listener);
         n->client_listener = n->tls_listener = NULL;
         v->since = v->busy_at = n->now;
     }
     close_clients(n);
-    if (n->client_count || !list_empty(&n->remote) || !list_empty(&n->txns) ||
-        v->asked != n->stats.forwarded_in)
+    if (n->client_count || !list_empty(&n->evaluated_requests) || !list_empty(&n->txns) ||
+        v->peer_commands != n->stats.forwarded_in)
         v->busy_at = n->now;
-    v->asked = n->stats.forwarded_in;
-    bool done = n->now > v->busy_at + QUIET_FOR || n->now > v->since + FINISH_WITHIN;
+    v->peer_commands = n->stats.forwarded_in;
+    bool done = n->now > v->busy_at + QUIET_PERIOD_NS || n->now > v->since + FINISH_TIMEOUT_NS;
     if (done) group_log_flush(n);
     return done;
 }

@@ -16,9 +16,9 @@
 
 /* ---- arguments ---- */
 
-static bool get_name(const struct cmd_args *a, uint64_t *cut, struct reply *out)
+static bool get_name(const struct cmd_args *a, uint64_t *snapshot_id, struct reply *out)
 {
-    if (cut_name_get(a->v[2], cut)) return true;
+    if (db_snapshot_name_get(a->v[2], snapshot_id)) return true;
     reply_error(out, "ERR a snapshot's id is as SNAPSHOT CREATE and LIST give it: 16 hexadecimal "
                      "digits");
     return false;
@@ -31,9 +31,9 @@ static bool get_seconds(struct bytes text, uint64_t *ttl_ms, struct reply *out)
         reply_error(out, ERR_SYNTAX);
         return false;
     }
-    if (s < 1 || s > (int64_t)(CUT_TTL_MAX_MS / 1000)) {
+    if (s < 1 || s > (int64_t)(DB_SNAPSHOT_TTL_MAX_MS / 1000)) {
         reply_errorf(out, "ERR a snapshot is kept for 1 to %d seconds",
-                     (int)(CUT_TTL_MAX_MS / 1000));
+                     (int)(DB_SNAPSHOT_TTL_MAX_MS / 1000));
         return false;
     }
     *ttl_ms = (uint64_t)s * 1000;
@@ -68,11 +68,11 @@ static bool get_split(struct bytes text, uint16_t *lo, uint16_t *hi, struct repl
 
 /* ---- what the rows in group 0 say ---- */
 
-struct inquiry {
+struct snapshot_lookup {
     struct node *node;
     struct request *r;
-    uint64_t cut;
-    void (*take)(struct inquiry *q, const struct cut_snapshot *s, struct reply *out);
+    uint64_t snapshot_id;
+    void (*handle)(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out);
 };
 
 static void finish(struct request *r)
@@ -81,111 +81,111 @@ static void finish(struct request *r)
     request_done(r);
 }
 
-static void came(void *ctx, struct outcome got)
+static void on_lookup_reply(void *ctx, struct parsed_reply got)
 {
-    struct inquiry *q = ctx;
+    struct snapshot_lookup *q = ctx;
     struct reply out = {&q->r->reply, q->r->version};
-    struct cut_snapshot s;
+    struct db_snapshot_meta s;
     if (q->node->dead) {
         mem_free(q);
         return;
     }
-    if (got.status != OUTCOME_DONE)
+    if (got.status != REPLY_STATUS_OK)
         reply_error_bytes(&out, got.bytes);
-    else if (got.type == OUTCOME_NIL || !cut_snapshot_get(got.bytes, &s))
-        q->take(q, NULL, &out);
+    else if (got.type == REPLY_TYPE_NIL || !db_snapshot_meta_get(got.bytes, &s))
+        q->handle(q, NULL, &out);
     else
-        q->take(q, &s, &out);
+        q->handle(q, &s, &out);
     finish(q->r);
     mem_free(q);
 }
 
-static struct request *parent(struct client *c, const struct command *cmd, const struct cmd_args *a)
+static struct request *new_request(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
-    struct request *r = request_parent(c, cmd, a);
+    struct request *r = request_new_parent(c, cmd, a);
     r->children = 1; /* it has its own end */
     return r;
 }
 
 /* Sends GET, DROP or RENEW for the client's snapshot to group 0, and passes the row to `take`.
  * ttl_ms is 0 except for RENEW. */
-static void inquire(struct local *l, const char *verb, uint64_t ttl_ms,
-                    void (*take)(struct inquiry *q, const struct cut_snapshot *s,
+static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_ms,
+                    void (*handle)(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
                                  struct reply *out))
 {
-    uint64_t cut;
-    if (!get_name(l->a, &cut, l->out)) return;
-    struct inquiry *q = mem_zalloc(sizeof *q);
+    uint64_t snapshot_id;
+    if (!get_name(l->a, &snapshot_id, l->out)) return;
+    struct snapshot_lookup *q = mem_zalloc(sizeof *q);
     struct buf numbers = {0};
-    *q = (struct inquiry){l->n, parent(l->c, l->cmd, l->a), cut, take};
-    buf_u64(&numbers, cut);
+    *q = (struct snapshot_lookup){l->n, new_request(l->c, l->cmd, l->a), snapshot_id, handle};
+    buf_u64(&numbers, snapshot_id);
     buf_u64(&numbers, ttl_ms);
     struct bytes arg[] = {bytes_str(verb), bytes_of(numbers.data, 8),
                           bytes_of(numbers.data + 8, 8)};
-    call_ask(l->n, 0, strcmp(verb, "GET") == 0 ? "synod|snapshot-read" : "synod|snapshot", arg,
-             ttl_ms ? 3 : 2, came, q);
+    router_send_args(l->n, 0, strcmp(verb, "GET") == 0 ? "synod|snapshot-read" : "synod|snapshot", arg,
+             ttl_ms ? 3 : 2, on_lookup_reply, q);
     buf_deinit(&numbers);
 }
 
-static void put_none(struct reply *out)
+static void reply_no_snapshot(struct reply *out)
 {
     reply_error(out, "NOSNAPSHOT there is no such snapshot: its time is over, or it was dropped");
 }
 
-static void put_head(const struct node *n, const struct cut_snapshot *s, struct reply *out)
+static void put_head(const struct node *n, const struct db_snapshot_meta *s, struct reply *out)
 {
-    char name[CUT_NAME + 1];
+    char name[DB_SNAPSHOT_NAME_BYTES + 1];
     int64_t left_ms = (int64_t)s->expires_ms - n->wall_ms;
-    cut_name_put(name, s->cut);
+    db_snapshot_name_put(name, s->id);
     reply_bulk_str(out, "id"), reply_bulk_str(out, name);
-    reply_bulk_str(out, "made-ms"), reply_i64(out, (int64_t)s->made_ms);
+    reply_bulk_str(out, "made-ms"), reply_i64(out, (int64_t)s->created_ms);
     reply_bulk_str(out, "ttl-ms"), reply_i64(out, left_ms > 0 ? left_ms : 0);
-    reply_bulk_str(out, "hold-us"), reply_i64(out, (int64_t)(s->hold_ns / 1000));
+    reply_bulk_str(out, "hold-us"), reply_i64(out, (int64_t)(s->freeze_ns / 1000));
     reply_bulk_str(out, "groups"), reply_i64(out, s->parts);
-    reply_bulk_str(out, "kept-here"), reply_i64(out, pins_of(n, s->cut));
+    reply_bulk_str(out, "kept-here"), reply_i64(out, groups_count_pins(n, s->id));
 }
 #define HEAD_PAIRS 6
 
-static void take_info(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
 {
     if (!s) {
-        put_none(out);
+        reply_no_snapshot(out);
         return;
     }
     reply_map(out, HEAD_PAIRS + 2);
     put_head(q->node, s, out);
     reply_bulk_str(out, "coordinator"), reply_i64(out, s->node);
-    reply_bulk_str(out, "transactions"), reply_i64(out, (int64_t)(s->in.size / CUT_IN));
+    reply_bulk_str(out, "transactions"), reply_i64(out, (int64_t)(s->committed_txns.size / DB_SNAPSHOT_TXN_ID_BYTES));
 }
 
-static void take_drop(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+static void handle_drop(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
 {
     reply_i64(out, s != NULL);
-    if (s) cut_drop(q->node, q->cut);
+    if (s) db_snapshot_release(q->node, q->snapshot_id);
 }
 
-static void take_renew(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+static void handle_renew(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
 {
     (void)q;
     if (s)
         reply_ok(out);
     else
-        put_none(out);
+        reply_no_snapshot(out);
 }
 
-static void listed(void *ctx, struct outcome got)
+static void on_list_reply(void *ctx, struct parsed_reply got)
 {
-    struct inquiry *q = ctx;
+    struct snapshot_lookup *q = ctx;
     struct reply out = {&q->r->reply, q->r->version};
     if (q->node->dead) {
         mem_free(q);
         return;
     }
-    if (got.type == OUTCOME_ARRAY) {
+    if (got.type == REPLY_TYPE_ARRAY) {
         reply_array(&out, (size_t)got.number);
-        for (struct outcome row; outcome_next(&got, &row);) {
-            struct cut_snapshot s = {0};
-            (void)cut_snapshot_get(row.bytes, &s);
+        for (struct parsed_reply row; reply_parse_next(&got, &row);) {
+            struct db_snapshot_meta s = {0};
+            (void)db_snapshot_meta_get(row.bytes, &s);
             reply_map(&out, HEAD_PAIRS);
             put_head(q->node, &s, &out);
         }
@@ -196,47 +196,47 @@ static void listed(void *ctx, struct outcome got)
     mem_free(q);
 }
 
-static void list(struct local *l)
+static void list(struct local_context *l)
 {
-    struct inquiry *q = mem_zalloc(sizeof *q);
-    *q = (struct inquiry){.node = l->c->node, .r = parent(l->c, l->cmd, l->a)};
-    call_ask(l->c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, listed, q);
+    struct snapshot_lookup *q = mem_zalloc(sizeof *q);
+    *q = (struct snapshot_lookup){.node = l->c->node, .r = new_request(l->c, l->cmd, l->a)};
+    router_send_args(l->c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, on_list_reply, q);
 }
 
 /* ---- splits ---- */
 
 /* turn: whose turn it is to be the first of the followers. */
-static void put_nodes(const struct client *c, uint32_t group, uint32_t turn, struct reply *out)
+static void put_nodes(const struct client *c, uint32_t group, uint32_t rotation, struct reply *out)
 {
     struct node *n = c->node;
     uint16_t node[PAXOS_MEMBERS_MAX];
-    uint32_t count = snapshot_holders(n, group, node), followers = count;
-    const struct group *g = group_named(n, group);
+    uint32_t count = snapshot_replica_nodes(n, group, node), followers = count;
+    const struct group *g = group_find(n, group);
     if (count && node[count - 1] == group_leader_node(g)) followers--;
     reply_array(out, count);
     for (uint32_t i = 0; i < followers; i++)
-        reply_bulk_str(out, client_address_of(c, node[(turn + i) % followers]).text);
+        reply_bulk_str(out, client_address_of(c, node[(rotation + i) % followers]).text);
     if (followers < count) reply_bulk_str(out, client_address_of(c, node[followers]).text);
 }
 
-static void take_splits(struct inquiry *q, const struct cut_snapshot *s, struct reply *out)
+static void handle_splits(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
 {
     int64_t wanted = 1;
     size_t count = 0;
-    uint32_t turn = 0;
+    uint32_t rotation = 0;
     if (!s || !q->r->client) {
-        put_none(out);
+        reply_no_snapshot(out);
         return;
     }
     (void)bytes_to_i64(q->r->args.v[3], &wanted);
     for (uint32_t i = 0; i < s->parts; i++) {
-        struct cut_snapshot_part p = cut_part_get(s, i);
-        count += snapshot_pieces(&p, wanted);
+        struct db_snapshot_meta_part p = db_snapshot_part_get(s, i);
+        count += snapshot_range_count(&p, wanted);
     }
     reply_array(out, count);
     for (uint32_t i = 0; i < s->parts; i++) {
-        struct cut_snapshot_part p = cut_part_get(s, i);
-        uint32_t pieces = snapshot_pieces(&p, wanted);
+        struct db_snapshot_meta_part p = db_snapshot_part_get(s, i);
+        uint32_t pieces = snapshot_range_count(&p, wanted);
         for (uint32_t k = 0; k < pieces; k++) {
             char text[16];
             uint16_t lo, hi;
@@ -244,18 +244,18 @@ static void take_splits(struct inquiry *q, const struct cut_snapshot *s, struct 
             (void)snprintf(text, sizeof text, "%u-%u", lo, hi - 1);
             reply_array(out, 2);
             reply_bulk_str(out, text);
-            put_nodes(q->r->client, p.group, turn++, out);
+            put_nodes(q->r->client, p.group, rotation++, out);
         }
     }
 }
 
-static void splits(struct local *l)
+static void splits(struct local_context *l)
 {
     int64_t wanted;
     if (!bytes_to_i64(l->a->v[3], &wanted) || wanted < 1 || wanted > SPLITS_MAX)
         reply_errorf(l->out, "ERR there may be 1 to %d splits", SPLITS_MAX);
     else
-        inquire(l, "GET", 0, take_splits);
+        send_lookup(l, "GET", 0, handle_splits);
 }
 
 /* ---- scan ---- */
@@ -270,9 +270,9 @@ struct scan {
     struct glob_meter meter;
     bool values, dumps, part; /* part: of the value of one key */
     struct dump_part of_value;
-    bool lists; /* no keys, but the databases that have some: */
+    bool lists_databases; /* no keys, but the databases that have some: */
     uint64_t dbs;
-    uint64_t place;
+    uint64_t cursor;
     enum snapshot_result result;
     struct buf records;
 };
@@ -285,12 +285,12 @@ static void scan_free(struct scan *s)
     mem_free(s);
 }
 
-void snapshots_free(struct node *n)
+void snapshot_scans_free(struct node *n)
 {
-    while (!list_empty(&n->scans)) scan_free(LIST_OF(n->scans.next, struct scan, link));
+    while (!list_empty(&n->snapshot_scans)) scan_free(LIST_OF(n->snapshot_scans.next, struct scan, link));
 }
 
-static bool scan_wants(void *ctx, struct bytes key, uint8_t type)
+static bool scan_filter(void *ctx, struct bytes key, uint8_t type)
 {
     struct scan *s = ctx;
     if (s->options.has_type && s->options.type != type) return false;
@@ -300,23 +300,23 @@ static bool scan_wants(void *ctx, struct bytes key, uint8_t type)
 static void scan_run(void *ctx)
 {
     struct scan *s = ctx;
-    if (s->lists) {
+    if (s->lists_databases) {
         s->result = snapshot_databases(s->stream, &s->dbs);
         return;
     }
     if (s->part) {
-        s->result = snapshot_part(s->stream, s->r->args.v[4], &s->of_value, &s->records);
+        s->result = snapshot_read_value_part(s->stream, s->r->args.v[4], &s->of_value, &s->records);
         return;
     }
-    struct cut_reading what = {.count = s->options.count,
+    struct db_snapshot_read_options options = {.count = s->options.count,
                                .bytes_max = SCAN_BYTES,
                                .value_max = s->dumps ? PART_BYTES
                                                      : SNAPSHOT_VALUE_MAX / 2, /* fits a frame */
                                .no_values = !s->values && !s->dumps,
                                .dumps = s->dumps,
-                               .wants = scan_wants,
+                               .filter = scan_filter,
                                .ctx = s};
-    s->result = snapshot_piece(s->stream, &s->place, &what, &s->records);
+    s->result = snapshot_read_batch(s->stream, &s->cursor, &options, &s->records);
 }
 
 static void put_score(struct bytes item, struct reply *out)
@@ -332,12 +332,12 @@ static void put_fields(struct bytes item, struct reply *out)
 {
     struct reader r = reader_of(item);
     size_t count = 0;
-    for (; reader_left(&r); count++) (void)reader_blob(&r);
+    for (; reader_remaining(&r); count++) (void)reader_blob(&r);
     reply_array(out, count);
-    for (r = reader_of(item); reader_left(&r);) reply_bulk(out, reader_blob(&r));
+    for (r = reader_of(item); reader_remaining(&r);) reply_bulk(out, reader_blob(&r));
 }
 
-static void put_record(const struct scan *s, struct cut_record *rec, struct reply *out)
+static void put_record(const struct scan *s, struct db_snapshot_record *rec, struct reply *out)
 {
     reply_bulk(out, rec->key);
     if (!s->values) return;
@@ -346,14 +346,14 @@ static void put_record(const struct scan *s, struct cut_record *rec, struct repl
         reply_bulk(out, rec->value);
         return;
     }
-    bool scored = rec->type == OBJECT_ZSET, logged = rec->type == OBJECT_STREAM;
-    reply_array(out, logged ? rec->items / 2 : rec->items);
+    bool scored = rec->type == OBJECT_ZSET, is_stream = rec->type == OBJECT_STREAM;
+    reply_array(out, is_stream ? rec->items / 2 : rec->items);
     for (uint64_t i = 0; i < rec->items; i++) {
         struct bytes item = reader_blob(&rec->item);
-        if (logged && i % 2 == 0) reply_array(out, 2);
+        if (is_stream && i % 2 == 0) reply_array(out, 2);
         if (scored && i % 2)
             put_score(item, out);
-        else if (logged && i % 2)
+        else if (is_stream && i % 2)
             put_fields(item, out);
         else
             reply_bulk(out, item);
@@ -375,8 +375,8 @@ static void put_databases(uint64_t dbs, struct reply *out)
 
 static void put_dump(struct reader *r, struct reply *out)
 {
-    struct cut_dump d;
-    if (!cut_dump_next(r, &d)) return;
+    struct db_snapshot_dump d;
+    if (!db_snapshot_dump_next(r, &d)) return;
     reply_bulk(out, d.key);
     reply_i64(out, d.expire_ms);
     d.dump.size ? reply_bulk(out, d.dump) : reply_nil(out);
@@ -387,14 +387,14 @@ static void put_records(const struct scan *s, struct reply *out)
     struct reader r = reader_of(buf_bytes(&s->records));
     struct buf items = {0};
     struct reply to = {&items, out->version};
-    struct cut_record rec;
+    struct db_snapshot_record rec;
     size_t count = 0;
-    if (s->lists) return put_databases(s->dbs, out);
+    if (s->lists_databases) return put_databases(s->dbs, out);
     if (s->part) return put_part(s, out);
-    for (; s->dumps && reader_left(&r); count += 3) put_dump(&r, &to);
-    for (; cut_record_next(&r, !s->values, &rec); count += s->values ? 3 : 1)
+    for (; s->dumps && reader_remaining(&r); count += 3) put_dump(&r, &to);
+    for (; db_snapshot_record_next(&r, !s->values, &rec); count += s->values ? 3 : 1)
         put_record(s, &rec, &to);
-    scan_reply(out, s->place == CUT_PLACE_END ? 0 : s->place, count, &items);
+    scan_reply(out, s->cursor == DB_SNAPSHOT_CURSOR_END ? 0 : s->cursor, count, &items);
     buf_deinit(&items);
 }
 
@@ -402,13 +402,13 @@ static void scan_done(void *ctx)
 {
     struct scan *s = ctx;
     struct reply out = {&s->r->reply, s->r->version};
-    node_begin(s->node);
-    s->node->stats.refused_memory += s->job.starved;
-    if (s->job.starved)
-        reply_error(&out, TEXT_MEMORY);
+    node_begin_event(s->node);
+    s->node->stats.refused_memory += s->job.over_budget;
+    if (s->job.over_budget)
+        reply_error(&out, ERR_MEMORY_BUDGET);
     else if (s->meter.exhausted)
         reply_error(&out, GLOB_TOO_COSTLY);
-    else if (s->result == SNAPSHOT_PIECE || s->result == SNAPSHOT_END)
+    else if (s->result == SNAPSHOT_MORE || s->result == SNAPSHOT_END)
         put_records(s, &out);
     else if (s->result == SNAPSHOT_E_TOO_LARGE)
         reply_errorf(
@@ -434,7 +434,7 @@ static void scan_opened(void *ctx, struct snapshot_stream *stream, const char *e
     s->stream = stream;
     snapshot_select(stream, s->r->db);
     s->job.work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s};
-    budget_work(s->node, &s->job);
+    budget_work_submit(s->node, &s->job);
 }
 
 /* The options, WITHVALUES and WITHDUMPS apart. */
@@ -459,77 +459,77 @@ static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *
     return good;
 }
 
-static void scan(struct local *l)
+static void scan(struct local_context *l)
 {
-    uint64_t cut, cursor;
+    uint64_t snapshot_id, cursor;
     uint16_t lo, hi;
     struct scan probe = {0};
-    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out) ||
+    if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out) ||
         !scan_cursor_parse(l->a->v[4], &cursor, l->out) || !get_options(l->a, &probe, l->out))
         return;
     struct scan *s = mem_zalloc(sizeof *s);
     s->node = l->c->node;
-    s->r = parent(l->c, l->cmd, l->a);
+    s->r = new_request(l->c, l->cmd, l->a);
     (void)get_options(&s->r->args, s, l->out); /* its pattern is the request's now */
-    s->place = cursor;
-    list_push(&s->node->scans, &s->link);
-    snapshot_open(s->node, cut, lo, hi, scan_opened, s);
+    s->cursor = cursor;
+    list_push(&s->node->snapshot_scans, &s->link);
+    snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
 /* PART id split key from: of a value that is too large for SCAN WITHDUMPS. */
-static void part(struct local *l)
+static void part(struct local_context *l)
 {
-    uint64_t cut;
+    uint64_t snapshot_id;
     int64_t from;
     uint16_t lo, hi;
-    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
+    if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
     uint16_t slot = slot_of(l->a->v[4]);
     if (slot < lo || slot >= hi) return reply_error(l->out, "ERR the key is not of that split");
     if (!bytes_to_i64(l->a->v[5], &from) || from < 0) return reply_error(l->out, ERR_NOT_INTEGER);
     struct scan *s = mem_zalloc(sizeof *s);
     *s = (struct scan){
-        .node = l->c->node, .part = true, .of_value = {.from = (uint64_t)from, .most = PART_BYTES}};
-    s->r = parent(l->c, l->cmd, l->a);
-    list_push(&s->node->scans, &s->link);
-    snapshot_open(s->node, cut, lo, hi, scan_opened, s);
+        .node = l->c->node, .part = true, .of_value = {.from = (uint64_t)from, .bytes_max = PART_BYTES}};
+    s->r = new_request(l->c, l->cmd, l->a);
+    list_push(&s->node->snapshot_scans, &s->link);
+    snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
-static void databases(struct local *l)
+static void databases(struct local_context *l)
 {
-    uint64_t cut;
+    uint64_t snapshot_id;
     uint16_t lo, hi;
-    if (!get_name(l->a, &cut, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
+    if (!get_name(l->a, &snapshot_id, l->out) || !get_split(l->a->v[3], &lo, &hi, l->out)) return;
     struct scan *s = mem_zalloc(sizeof *s);
-    *s = (struct scan){.node = l->n, .r = parent(l->c, l->cmd, l->a), .lists = true};
-    list_push(&s->node->scans, &s->link);
-    snapshot_open(s->node, cut, lo, hi, scan_opened, s);
+    *s = (struct scan){.node = l->n, .r = new_request(l->c, l->cmd, l->a), .lists_databases = true};
+    list_push(&s->node->snapshot_scans, &s->link);
+    snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
 }
 
 /* ---- the command ---- */
 
-static void create(struct local *l)
+static void create(struct local_context *l)
 {
     uint64_t ttl_ms;
-    if (get_ttl(l->a, &ttl_ms, l->out)) cut_begin(l->n, parent(l->c, l->cmd, l->a), ttl_ms, 0);
+    if (get_ttl(l->a, &ttl_ms, l->out)) db_snapshot_create(l->n, new_request(l->c, l->cmd, l->a), ttl_ms, 0);
 }
 
-static void info(struct local *l)
+static void info(struct local_context *l)
 {
-    inquire(l, "GET", 0, take_info);
+    send_lookup(l, "GET", 0, handle_info);
 }
 
-static void drop(struct local *l)
+static void drop(struct local_context *l)
 {
-    inquire(l, "DROP", 0, take_drop);
+    send_lookup(l, "DROP", 0, handle_drop);
 }
 
-static void renew(struct local *l)
+static void renew(struct local_context *l)
 {
     uint64_t ttl_ms;
-    if (get_seconds(l->a->v[3], &ttl_ms, l->out)) inquire(l, "RENEW", ttl_ms, take_renew);
+    if (get_seconds(l->a->v[3], &ttl_ms, l->out)) send_lookup(l, "RENEW", ttl_ms, handle_renew);
 }
 
-const struct local_row snapshot_locals[] = {
+const struct local_handler snapshot_handlers[] = {
     {"snapshot|create", create}, {"snapshot|databases", databases},
     {"snapshot|drop", drop},     {"snapshot|info", info},
     {"snapshot|list", list},     {"snapshot|part", part},

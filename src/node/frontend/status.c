@@ -9,27 +9,27 @@
 
 void status_report(struct node *n, struct wire_report *r)
 {
-    struct log_stats s;
-    log_stats(n->log, &s);
-    *r = (struct wire_report){.log_bytes = s.segments * n->config.log_segment_bytes,
-                              .room_bytes = (uint64_t)io_room(n->io),
+    struct wal_stats s;
+    wal_stats(n->wal, &s);
+    *r = (struct wire_report){.wal_bytes = s.segments * n->config.wal_segment_bytes,
+                              .disk_free_bytes = (uint64_t)io_disk_free_bytes(n->io),
                               .memory_bytes = info_memory_bytes(n),
                               .ops_per_s = n->ops_per_s,
                               .uptime_s = (n->now - n->started_at) / (1000 * MS),
                               .uring = n->config.backend_name &&
                                        strcmp(n->config.backend_name, "io_uring") == 0};
-    r->epoch = n->ring_there ? n->ring.epoch : 0;
+    r->epoch = n->ring_known ? n->ring.epoch : 0;
     r->write_us = n->health.write_us;
-    r->slow = n->health.slow.ill;
-    r->cut = n->health.cut.ill;
-    r->crowded = n->health.crowded.ill;
-    r->stops = n->stopping;
-    r->wall_ms = clock_own(&n->clock, (int64_t)(n->now / MS));
-    r->hears = n->health.hears;
+    r->slow_wal = n->health.slow_wal.unhealthy;
+    r->partitioned = n->health.partitioned.unhealthy;
+    r->disk_full = n->health.disk_full.unhealthy;
+    r->stopping = n->stopping;
+    r->wall_ms = clock_local(&n->clock, (int64_t)(n->now / MS));
+    r->reachable_nodes = n->health.reachable_nodes;
     r->workers = tasks_slots(n);
     struct tasks_load load = tasks_load(n);
     r->tasks = load.running + load.waiting;
-    r->pins = n->pins;
+    r->pins = n->pin_count;
     r->disk_bytes = n->config.engine ? n->config.engine->ops->disk_bytes(n->config.engine) : 0;
 }
 
@@ -43,7 +43,7 @@ static void count_groups(const struct node *n, struct wire_report *r)
 
 static bool node_is_up(struct node *n, uint16_t id)
 {
-    return ring_node_heard(n, id);
+    return node_is_reachable(n, id);
 }
 
 /* "up" and "down" are what this node sees; what the map says otherwise goes before it. */
@@ -54,9 +54,9 @@ static const char *node_state(struct node *n, uint16_t id)
     if (!plain) return ring_node_state_name(state);
     if (!node_is_up(n, id)) return "down";
     bool here = id == n->identity.node;
-    if (here ? n->health.slow.ill : n->peers[id]->report.slow) return "slow";
-    if (here ? n->health.crowded.ill : n->peers[id]->report.crowded) return "full";
-    return (here ? n->health.cut.ill : n->peers[id]->report.cut) ? "cut" : "up";
+    if (here ? n->health.slow_wal.unhealthy : n->peers[id]->report.slow_wal) return "slow";
+    if (here ? n->health.disk_full.unhealthy : n->peers[id]->report.disk_full) return "full";
+    return (here ? n->health.partitioned.unhealthy : n->peers[id]->report.partitioned) ? "cut" : "up";
 }
 
 static json_t *node_json(struct node *n, uint16_t id)
@@ -81,8 +81,8 @@ static json_t *node_json(struct node *n, uint16_t id)
         "state", node_state(n, id), "up", (int)node_is_up(n, id), "witness", (int)row->witness,
         "capacity", (int)row->capacity, "age_ms", (json_int_t)age, "leads", (json_int_t)r->leads,
         "follows", (json_int_t)follows, "keys", (json_int_t)r->keys, "disk_bytes",
-        (json_int_t)r->disk_bytes, "log_bytes", (json_int_t)r->log_bytes, "room_bytes",
-        (json_int_t)r->room_bytes, "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s",
+        (json_int_t)r->disk_bytes, "log_bytes", (json_int_t)r->wal_bytes, "room_bytes",
+        (json_int_t)r->disk_free_bytes, "memory_bytes", (json_int_t)r->memory_bytes, "ops_per_s",
         (json_int_t)r->ops_per_s, "uptime_s", (json_int_t)r->uptime_s, "tasks",
         (json_int_t)r->tasks, "pins", (json_int_t)r->pins, "io", r->uring ? "io_uring" : "epoll");
 }
@@ -96,7 +96,7 @@ static const char *role_name(struct group *g, const struct paxos_member *m)
 }
 
 /* A group that this node has no replica of: as the map has it. */
-static json_t *replica_elsewhere(struct group *g, const struct paxos_member *m)
+static json_t *replica_json_from_map(struct group *g, const struct paxos_member *m)
 {
     return json_pack("{s:i, s:i, s:s, s:b, s:i, s:i}", "node", (int)m->node, "replica",
                      (int)m->replica, "role", role_name(g, m), "votes", m->role != PAXOS_LEARNER,
@@ -112,15 +112,15 @@ static json_t *replica_json(struct group *g, const struct paxos_member *m, uint6
     if (!self && g->leading && paxos_match(g->px, m->replica) > applied)
         applied = paxos_match(g->px, m->replica);
     if (applied > chosen) applied = chosen;
-    json_int_t lag = !self && (!gp || !gp->heard) ? -1 : (json_int_t)(chosen - applied);
+    json_int_t lag = !self && (!gp || !gp->reported_at) ? -1 : (json_int_t)(chosen - applied);
     json_t *j = json_pack("{s:i, s:i, s:s, s:b, s:I, s:I}", "node", (int)m->node, "replica",
                           (int)m->replica, "role", role_name(g, m), "votes",
                           m->role != PAXOS_LEARNER, "applied", (json_int_t)applied, "lag", lag);
-    if (self && g->doubt)
-        json_object_set_new(j, "rebuild", json_string(g->doubt_why));
+    if (self && g->suspect)
+        json_object_set_new(j, "rebuild", json_string(g->suspect_reason));
     else if (self && !g->shard && paxos_is_voter(g->px))
         json_object_set_new(j, "rebuild", json_string("its state comes from a peer"));
-    else if (gp && gp->doubted)
+    else if (gp && gp->suspect)
         json_object_set_new(j, "rebuild", json_string("see its log"));
     struct transfer_progress t;
     if (transfer_progress(g, m->node, &t)) {
@@ -167,7 +167,7 @@ static json_t *group_json(struct group *g)
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         json_array_append_new(replicas,
-                              g->px ? replica_json(g, m, chosen) : replica_elsewhere(g, m));
+                              g->px ? replica_json(g, m, chosen) : replica_json_from_map(g, m));
     }
     for (int i = 0; i < g->row.target_count; i++)
         json_array_append_new(target, json_integer(g->row.target[i]));
@@ -175,8 +175,8 @@ static json_t *group_json(struct group *g)
         "{s:i, s:[[i,i]], s:i, s:s, s:I, s:I, s:I, s:o}", "id", (int)g->id, "slots", g->slot_lo,
         g->slot_hi - 1, "leader", (int)availability_leader(g), "ballot", ballot, "chosen",
         (json_int_t)chosen, "keys",
-        (json_int_t)(g->shard ? (uint64_t)g->shard->keys : driver_keys(g->node, g->id)),
-        "ops_per_s", (json_int_t)(g->leading ? g->load_rate : driver_load(g->node, g->id)),
+        (json_int_t)(g->shard ? (uint64_t)g->shard->keys : placement_driver_group_keys(g->node, g->id)),
+        "ops_per_s", (json_int_t)(g->leading ? g->load_rate : placement_driver_group_load(g->node, g->id)),
         "replicas", replicas);
     if (json_array_size(target))
         json_object_set_new(j, "target", target);
@@ -190,29 +190,29 @@ static json_t *group_json(struct group *g)
     return j;
 }
 
-static bool group_is(const struct group *g)
+static bool group_exists(const struct group *g)
 {
     return g->row.state == RING_GROUP_SERVING || g->px;
 }
 
-static bool member_is_well(struct group *g, const struct paxos_member *m)
+static bool member_is_healthy(struct group *g, const struct paxos_member *m)
 {
     const struct group_peer *gp = g->px ? group_peer(g, m->node) : NULL;
-    bool doubted = m->node == g->node->identity.node ? g->doubt != GROUP_SURE : gp && gp->doubted;
-    return node_is_up(g->node, m->node) && !doubted;
+    bool suspect = m->node == g->node->identity.node ? g->suspect != REPLICA_HEALTHY : gp && gp->suspect;
+    return node_is_up(g->node, m->node) && !suspect;
 }
 
 static const char *cluster_state(struct node *n)
 {
     const char *state = "ok";
-    if (n->identity.past) return "refused"; /* disk_rollback.c */
-    if (!n->taking_part) return "joining";
-    if (cluster_leaderless(n)) return "failing";
+    if (n->identity.rolled_back) return "refused"; /* disk_rollback.c */
+    if (!n->active) return "joining";
+    if (cluster_leaderless_groups(n)) return "failing";
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        if (!group_is(g)) continue;
+        if (!group_exists(g)) continue;
         for (int m = 0; m < g->config.count; m++)
-            if (!member_is_well(n->group[i], &g->config.member[m])) state = "degraded";
+            if (!member_is_healthy(n->group[i], &g->config.member[m])) state = "degraded";
     }
     return state;
 }
@@ -222,20 +222,20 @@ void status_json(struct node *n, struct buf *out)
     char id[17];
     json_t *nodes = json_array(), *groups = json_array();
     snprintf(id, sizeof id, "%016llx", (unsigned long long)n->identity.cluster);
-    for (uint16_t i = 1; i <= n->node_max; i++)
-        if (ring_shows(n, i)) json_array_append_new(nodes, node_json(n, i));
+    for (uint16_t i = 1; i <= n->node_id_max; i++)
+        if (node_is_member(n, i)) json_array_append_new(nodes, node_json(n, i));
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (group_is(n->group[i])) json_array_append_new(groups, group_json(n->group[i]));
+        if (group_exists(n->group[i])) json_array_append_new(groups, group_json(n->group[i]));
     json_t *whole =
         json_pack("{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster",
                   "id", id, "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state",
                   cluster_state(n), "self", (int)n->identity.node, "replicas",
-                  (int)n->ring.replicas, "grace_ms", (json_int_t)n->ring.grace_ms, "moves_max",
+                  (int)n->ring.replicas, "grace_ms", (json_int_t)n->ring.dead_node_timeout_ms, "moves_max",
                   (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys,
-                  "states_kept", (json_int_t)n->pins, "nodes", nodes, "groups", groups);
-    if (n->outside.certificate_ends_s)
+                  "states_kept", (json_int_t)n->pin_count, "nodes", nodes, "groups", groups);
+    if (n->host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_ends",
-                            json_integer(n->outside.certificate_ends_s));
+                            json_integer(n->host_info.certificate_expiry_s));
     char *text = json_dumps(whole, JSON_COMPACT);
     if (text) buf_append_bytes(out, bytes_str(text));
     free(text);

@@ -12,7 +12,7 @@
 #define KEYS_MAX    1000000 /* tracking-table-max-keys */
 #define BYTES_MAX   (128u << 20)
 #define EVICT_MAX   10000 /* keys in a turn */
-#define FLUSH_EVERY (1000 * MS)
+#define FLUSH_INTERVAL_NS (1000 * MS)
 
 struct tracked {
     struct list link;
@@ -21,7 +21,7 @@ struct tracked {
     uint8_t key[];
 };
 
-void track_init(struct node *n)
+void tracking_init(struct node *n)
 {
     n->tracking = mem_zalloc(sizeof *n->tracking);
     n->tracking->keys_max = KEYS_MAX;
@@ -31,15 +31,15 @@ void track_init(struct node *n)
 /* ---- telling ---- */
 
 /* Of its batch; with an empty one, of all keys. */
-static void tell(struct tracker *t)
+static void send_invalidation(struct tracker *t)
 {
     struct client *to = t->redirect ? client_by_id(t->client->node, t->redirect) : t->client;
     struct buf text = {0};
-    t->broken = !to;
+    t->redirect_broken = !to;
     if (!to) to = t->client;
     struct reply out = {&text, to->version};
     reply_push(&out, to->version == 3 ? 2 : 3);
-    if (t->broken) {
+    if (t->redirect_broken) {
         reply_bulk_str(&out, "tracking-redir-broken"), reply_i64(&out, (int64_t)t->redirect);
     } else {
         if (to->version == 2) reply_bulk_str(&out, "message");
@@ -47,8 +47,8 @@ static void tell(struct tracker *t)
         t->batched ? reply_array(&out, t->batched) : reply_nil(&out);
         buf_append_bytes(&text, buf_bytes(&t->batch));
     }
-    bool listens = to->version == 3 || (to->listener && t->redirect && !t->broken);
-    if (listens && to->user == t->client->user && !to->stranger) client_give(to, buf_bytes(&text));
+    bool listens = to->version == 3 || (to->subscriber && t->redirect && !t->redirect_broken);
+    if (listens && to->user == t->client->user && !to->needs_auth) client_push_or_close(to, buf_bytes(&text));
     buf_deinit(&text), buf_deinit(&t->batch);
     t->batched = 0;
 }
@@ -56,20 +56,20 @@ static void tell(struct tracker *t)
 static bool batch_add(struct tracker *t, struct bytes key, uint64_t writer)
 {
     const struct client *c = t->client;
-    if (t->noloop && writer == seat_writer(c->node->identity.node, c->id)) return false;
+    if (t->noloop && writer == replica_writer_id(c->node->identity.node, c->id)) return false;
     reply_bulk(&(struct reply){&t->batch, 2}, key);
     return ++t->batched;
 }
 
-static void forget(struct node *n, struct tracked *k, uint64_t writer)
+static void invalidate_key(struct node *n, struct tracked *k, uint64_t writer)
 {
     struct tracking *all = n->tracking;
     struct bytes key = {k->key, k->size};
-    for (struct reader r = reader_of(buf_bytes(&k->ids)); writer != STALE_ALL && reader_left(&r);) {
+    for (struct reader r = reader_of(buf_bytes(&k->ids)); writer != INVALIDATE_ALL && reader_remaining(&r);) {
         struct tracker *t = map_get(&all->trackers, reader_u64(&r));
-        if (t && !t->bcast && batch_add(t, key, writer)) tell(t);
+        if (t && !t->bcast && batch_add(t, key, writer)) send_invalidation(t);
     }
-    (void)map_remove(&all->keys, hash64(key, n->post->seed));
+    (void)map_remove(&all->keys, hash64(key, n->pubsub->seed));
     all->items -= k->ids.size / 8;
     all->bytes -= sizeof *k + k->size + k->ids.capacity;
     list_remove(&k->link);
@@ -78,7 +78,7 @@ static void forget(struct node *n, struct tracked *k, uint64_t writer)
 }
 
 /* What is left of a large table may be told once more, in vain. */
-static void flush(struct node *n)
+static void invalidate_all(struct node *n)
 {
     struct tracking *all = n->tracking;
     uint64_t id;
@@ -86,72 +86,72 @@ static void flush(struct node *n)
     for (size_t at = 0; map_next(&all->trackers, &at, &id, &value);) {
         struct tracker *t = value;
         t->batch.size = t->batched = 0;
-        if (t->client->answer_seq > t->seq) tell(t);
+        if (t->client->reply_seq > t->seq) send_invalidation(t);
     }
     for (int i = 0; i < EVICT_MAX && all->keys.count; i++)
-        forget(n, LIST_OF(all->oldest.next, struct tracked, link), STALE_ALL);
+        invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), INVALIDATE_ALL);
 }
 
 /* A message has keys of one prefix. */
 static void broadcast(struct tracker *t, struct bytes key, uint64_t writer)
 {
     const struct client *c = t->client;
-    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_left(&r);) {
+    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r);) {
         struct bytes prefix = reader_blob(&r);
         if (prefix.size > key.size || !bytes_equal(prefix, bytes_of(key.data, prefix.size)))
             continue;
-        if (t->batched && t->batch_of != prefix.data) tell(t);
-        t->batch_of = prefix.data;
-        if (!c->ticket || user_may_read(c->user, c->db, key)) (void)batch_add(t, key, writer);
+        if (t->batched && t->batch_prefix != prefix.data) send_invalidation(t);
+        t->batch_prefix = prefix.data;
+        if (!c->user_id || user_may_read(c->user, c->db, key)) (void)batch_add(t, key, writer);
     }
 }
 
-void track_stale(struct node *n, struct bytes keys)
+void tracking_invalidate(struct node *n, struct bytes keys)
 {
     struct tracking *all = n->tracking;
     struct reader r = reader_of(keys);
-    while (all->trackers.count && reader_left(&r) && !r.bad) {
+    while (all->trackers.count && reader_remaining(&r) && !r.bad) {
         uint64_t writer = reader_u64(&r);
-        if (writer == STALE_ALL) return flush(n);
+        if (writer == INVALIDATE_ALL) return invalidate_all(n);
         struct bytes key = reader_blob(&r);
-        uint64_t hash = hash64(key, n->post->seed);
+        uint64_t hash = hash64(key, n->pubsub->seed);
         struct tracked *k = map_get(&all->keys, hash);
-        all->written_at[hash % TRACK_RECENT] = n->now;
-        if (k) forget(n, k, writer);
+        all->written_at[hash % TRACKING_RECENT_WRITES] = n->now;
+        if (k) invalidate_key(n, k, writer);
         for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
             broadcast(LIST_OF(l, struct tracker, link), key, writer);
     }
     for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
-        if (LIST_OF(l, struct tracker, link)->batched) tell(LIST_OF(l, struct tracker, link));
+        if (LIST_OF(l, struct tracker, link)->batched) send_invalidation(LIST_OF(l, struct tracker, link));
 }
 
-static bool has_too_many(const struct tracking *all)
+static bool is_over_limit(const struct tracking *all)
 {
     if (!all->trackers.count) return all->keys.count;
     return all->bytes > BYTES_MAX || (all->keys_max && all->keys.count > all->keys_max);
 }
 
-void track_turn(struct node *n, bool sure)
+void tracking_end_iteration(struct node *n, bool complete)
 {
     struct tracking *all = n->tracking;
-    sure |= MUTANT(MUTANT_STALE_CUT);
-    if (sure == all->unsure || (!sure && node_due(n, all->flush_at))) {
-        all->unsure = !sure;
-        all->flush_at = n->now + FLUSH_EVERY;
-        flush(n);
+    complete |= MUTANT(MUTANT_INVALIDATION_IGNORES_PARTITION);
+    if (complete == all->degraded || (!complete && node_due(n, all->flush_at))) {
+        all->degraded = !complete;
+        all->flush_at = n->now + FLUSH_INTERVAL_NS;
+        invalidate_all(n);
     }
-    for (int i = 0; has_too_many(all) && (i < EVICT_MAX || all->bytes > BYTES_MAX || n->dead); i++)
-        forget(n, LIST_OF(all->oldest.next, struct tracked, link), 0);
+    for (int i = 0; is_over_limit(all) && (i < EVICT_MAX || all->bytes > BYTES_MAX || n->dead); i++)
+        invalidate_key(n, LIST_OF(all->oldest.next, struct tracked, link), 0);
     if (!all->keys.count) map_deinit(&all->keys);
 }
 
 /* ---- remembering ---- */
 
-static void remember(void *ctx, struct bytes key)
+static void track_key(void *ctx, struct bytes key)
 {
     const struct client *c = ctx;
     struct tracking *all = c->node->tracking;
-    uint64_t hash = hash64(key, c->node->post->seed);
+    uint64_t hash = hash64(key, c->node->pubsub->seed);
     struct tracked *k = map_get(&all->keys, hash);
     if (!k) {
         k = mem_zalloc(sizeof *k + key.size);
@@ -171,63 +171,63 @@ static void remember(void *ctx, struct bytes key)
     all->items++;
 }
 
-void track_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
+void tracking_on_command(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct tracker *t = c->tracker;
     bool reads = cmd->flags & CMD_READONLY && !(cmd->flags & CMD_SCRIPT);
-    if (!cmd->fn || (cmd->awaits && !reads)) return; /* nothing waits behind who may for ever */
-    if (!MUTANT(MUTANT_STALE_FIRST)) c->pushes_after = c->answer_seq + c->answer_count + 1;
+    if (!cmd->fn || (cmd->blocks_on && !reads)) return; /* nothing waits behind who may for ever */
+    if (!MUTANT(MUTANT_INVALIDATION_BEFORE_REPLY)) c->pushes_after = c->reply_seq + c->reply_count + 1;
     if (t->bcast || t->optin != t->caching) return;
     if (cmd->flags & CMD_SCRIPT) t->scripts_until = c->session ? UINT64_MAX : c->pushes_after;
-    if (reads && cmd->first) (void)command_keys(cmd, a, remember, c);
+    if (reads && cmd->first) (void)command_keys(cmd, a, track_key, c);
 }
 
-static void was_read(void *ctx, struct bytes key)
+static void track_script_read(void *ctx, struct bytes key)
 {
     const struct request *r = ctx;
-    uint64_t at = r->node->tracking->written_at[hash64(key, r->node->post->seed) % TRACK_RECENT];
-    at >= r->came ? (void)batch_add(r->client->tracker, key, 0) : remember(r->client, key);
+    uint64_t at = r->node->tracking->written_at[hash64(key, r->node->pubsub->seed) % TRACKING_RECENT_WRITES];
+    at >= r->arrived_at ? (void)batch_add(r->client->tracker, key, 0) : track_key(r->client, key);
 }
 
 /* As in Redis, of a script that reads at all the keys that it declares count too. */
-void track_replied(struct request *r)
+void tracking_on_reply(struct request *r)
 {
     struct tracker *t = r->client->tracker;
-    struct reader all = reader_of(buf_bytes(&r->notices));
+    struct reader all = reader_of(buf_bytes(&r->messages));
     bool reads = false;
     if (r->seq >= t->scripts_until) return;
-    if (r->notices.size >= NOTICE_READS_MAX) return tell(t);
-    for (struct notice read; notice_next(&all, &read);)
-        if (read.kind == NOTICE_READ) was_read(r, read.channel), reads = true;
+    if (r->messages.size >= MESSAGE_READS_BYTES_MAX) return send_invalidation(t);
+    for (struct message read; message_next(&all, &read);)
+        if (read.kind == MESSAGE_KEY_READ) track_script_read(r, read.channel), reads = true;
     if (reads && !t->batched && r->command->flags & CMD_SCRIPT)
-        (void)command_keys(r->command, &r->args, was_read, r);
-    if (t->batched) tell(t);
+        (void)command_keys(r->command, &r->args, track_script_read, r);
+    if (t->batched) send_invalidation(t);
 }
 
 static uint64_t prefix_count(const struct tracker *t)
 {
     uint64_t count = 0;
-    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_left(&r); count++)
+    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r); count++)
         (void)reader_blob(&r);
     return count;
 }
 
-void track_begin(struct client *c, const struct tracker *how)
+void tracking_begin(struct client *c, const struct tracker *options)
 {
     struct tracking *all = c->node->tracking;
-    struct tracker *t = mem_dup(how, sizeof *t);
+    struct tracker *t = mem_dup(options, sizeof *t);
     t->client = c;
-    t->seq = c->tracker ? c->tracker->seq : c->answer_seq + c->answer_count;
+    t->seq = c->tracker ? c->tracker->seq : c->reply_seq + c->reply_count;
     t->scripts_until = c->tracker ? c->tracker->scripts_until : 0;
-    track_end(c);
+    tracking_end(c);
     c->tracker = t;
     t->bcast ? list_push(&all->broadcast, &t->link) : list_init(&t->link);
     map_put(&all->trackers, c->id, t);
     all->prefixes += prefix_count(t);
-    c->node->stale.wanted = true;
+    c->node->invalidation.enabled = true;
 }
 
-void track_end(struct client *c)
+void tracking_end(struct client *c)
 {
     struct tracking *all = c->node->tracking;
     struct tracker *t = c->tracker;

@@ -5,11 +5,11 @@
     4096 /* bytes, of one client's: each key that is written is held against them */
 #define REFUSE(...) (reply_errorf(l->out, __VA_ARGS__), false)
 
-static bool add_prefix(struct local *l, struct tracker *t, struct bytes prefix)
+static bool add_prefix(struct local_context *l, struct tracker *t, struct bytes prefix)
 {
     if (t->prefixes.size + prefix.size > PREFIXES_MAX)
         return REFUSE("ERR a client's prefixes have %u bytes at most", PREFIXES_MAX);
-    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_left(&r);) {
+    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r);) {
         struct bytes other = reader_blob(&r);
         size_t both = other.size < prefix.size ? other.size : prefix.size;
         if (bytes_equal(other, prefix)) return true;
@@ -24,7 +24,7 @@ static bool add_prefix(struct local *l, struct tracker *t, struct bytes prefix)
     return true;
 }
 
-static bool set_redirect(struct local *l, struct tracker *t, struct bytes text)
+static bool set_redirect(struct local_context *l, struct tracker *t, struct bytes text)
 {
     int64_t id;
     if (t->redirect) return REFUSE("ERR REDIRECT names one client");
@@ -42,10 +42,10 @@ static bool has_all_databases(const struct user *u)
     return true;
 }
 
-static bool parse(struct local *l, struct tracker *t)
+static bool parse(struct local_context *l, struct tracker *t)
 {
-    const struct tracker *was = l->c->tracker;
-    if (was) t->prefixes = buf_copy(buf_bytes(&was->prefixes));
+    const struct tracker *previous = l->c->tracker;
+    if (previous) t->prefixes = buf_copy(buf_bytes(&previous->prefixes));
     for (uint32_t i = 3; i < l->a->count; i++) {
         bool more = i + 1 < l->a->count, good = true;
         if (arg_is(l, i, "bcast"))
@@ -64,7 +64,7 @@ static bool parse(struct local *l, struct tracker *t)
             good = REFUSE(ERR_SYNTAX);
         if (!good) return false;
     }
-    if (was && (was->bcast != t->bcast || (was->optin && t->optout) || (was->optout && t->optin)))
+    if (previous && (previous->bcast != t->bcast || (previous->optin && t->optout) || (previous->optout && t->optin)))
         return REFUSE("ERR to switch between modes, turn tracking off first");
     if (t->bcast + t->optin + t->optout > 1)
         return REFUSE("ERR one of BCAST, OPTIN and OPTOUT at most");
@@ -75,19 +75,19 @@ static bool parse(struct local *l, struct tracker *t)
 }
 
 /* ON is answered once all nodes know. */
-static void tracking(struct local *l)
+static void tracking(struct local_context *l)
 {
-    struct tracker how = {0};
-    if (arg_is(l, 2, "off")) return track_end(l->c), reply_ok(l->out);
+    struct tracker options = {0};
+    if (arg_is(l, 2, "off")) return tracking_end(l->c), reply_ok(l->out);
     if (!arg_is(l, 2, "on")) return reply_error(l->out, ERR_SYNTAX);
-    if (!parse(l, &how)) return buf_deinit(&how.prefixes);
-    track_begin(l->c, &how);
-    struct request *r = post_answer(l->c, l->cmd);
+    if (!parse(l, &options)) return buf_deinit(&options.prefixes);
+    tracking_begin(l->c, &options);
+    struct request *r = pubsub_reply_after_sync(l->c, l->cmd);
     l->c->pushes_after = r->seq + 1;
     reply_ok(&(struct reply){&r->reply, r->version});
 }
 
-static void caching(struct local *l)
+static void caching(struct local_context *l)
 {
     struct tracker *t = l->c->tracker;
     bool yes = arg_is(l, 2, "yes");
@@ -101,12 +101,12 @@ static void caching(struct local *l)
     reply_ok(l->out);
 }
 
-static void getredir(struct local *l)
+static void getredir(struct local_context *l)
 {
     reply_i64(l->out, l->c->tracker ? (int64_t)l->c->tracker->redirect : -1);
 }
 
-static void info(struct local *l)
+static void info(struct local_context *l)
 {
     const struct tracker *t = l->c->tracker ? l->c->tracker : &(struct tracker){0};
     const char *word[] = {t->client ? "on" : "off",
@@ -116,7 +116,7 @@ static void info(struct local *l)
                           t->optin ? "caching-yes" : "caching-no",
                           "noloop",
                           "broken_redirect"};
-    const bool is[] = {true, t->bcast, t->optin, t->optout, t->caching, t->noloop, t->broken};
+    const bool is[] = {true, t->bcast, t->optin, t->optout, t->caching, t->noloop, t->redirect_broken};
     size_t flags = 0, prefixes = 0;
     for (size_t i = 0; i < sizeof is; i++) flags += is[i];
     reply_map(l->out, 3);
@@ -126,14 +126,14 @@ static void info(struct local *l)
     reply_bulk_str(l->out, "redirect"), getredir(l);
     reply_bulk_str(l->out, "prefixes");
     size_t before = l->out->out->size;
-    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_left(&r); prefixes++)
+    for (struct reader r = reader_of(buf_bytes(&t->prefixes)); reader_remaining(&r); prefixes++)
         reply_bulk(l->out, reader_blob(&r));
     size_t head = l->out->out->size;
     reply_array(l->out, prefixes);
-    reply_lift(l->out, head, before);
+    reply_move_header(l->out, head, before);
 }
 
-const struct local_row track_locals[] = {
+const struct local_handler tracking_handlers[] = {
     {"client|tracking", tracking},
     {"client|caching", caching},
     {"client|getredir", getredir},

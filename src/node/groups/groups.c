@@ -2,7 +2,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-struct group *group_at(struct node *n, uint32_t id)
+struct group *group_get_or_create(struct node *n, uint32_t id)
 {
     ASSERT(id < NODE_GROUPS_MAX);
     if (id >= n->group_capacity) {
@@ -15,26 +15,26 @@ struct group *group_at(struct node *n, uint32_t id)
         struct group *g = mem_zalloc(sizeof *g);
         g->node = n;
         g->id = n->group_count;
-        g->era = (uint32_t)n->config.age.counters & ~1u; /* even while it does not lead */
+        g->term = (uint32_t)n->config.age.counters & ~1u; /* even while it does not lead */
         list_init(&g->waiting);
         list_init(&g->pins);
         list_init(&g->expiry.link);
-        list_init(&g->gathering);
-        g->look.ring = n->seat->look;
-        group_busy(g);
+        list_init(&g->batching);
+        g->tick_timer.fire = n->replica_hooks->on_timer;
+        group_mark_active(g);
         n->group[n->group_count++] = g;
     }
     return n->group[id];
 }
 
-bool group_is_heir(const struct group *g)
+bool group_has_unflushed_merge(const struct group *g)
 {
     for (uint32_t i = 0; i < g->node->group_count; i++)
-        if (g->node->group[i]->heir == g) return true;
+        if (g->node->group[i]->merged_into == g) return true;
     return false;
 }
 
-void ring_route(struct node *n)
+void groups_update_routes(struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
@@ -45,22 +45,22 @@ void ring_route(struct node *n)
      * that has more without a merge has yet to apply a split (seed 40000870). */
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        bool took = g->row.merge_id && g->slot_hi > g->row.slot_hi;
-        bool known = g->row.state == RING_GROUP_SERVING && !took;
-        if (known || !g->shard || g->dying || ring_is_merged_away(&g->row)) continue;
+        bool merged = g->row.merge_id && g->slot_hi > g->row.slot_hi;
+        bool known = g->row.state == RING_GROUP_SERVING && !merged;
+        if (known || !g->shard || g->dropping || ring_is_merged_away(&g->row)) continue;
         for (uint32_t s = g->slot_lo; s < g->slot_hi; s++) n->slot_group[s] = i;
     }
     n->leader_epoch++;
     for (uint32_t i = 0; i < n->group_count; i++) {
-        seat_wake_all(n->group[i]);
-        group_signal(n->group[i], CAUSE_ANY);
+        replica_wake_all(n->group[i]);
+        group_signal(n->group[i], WAIT_ANY_REASON);
     }
 }
 
-uint32_t pins_of(const struct node *n, uint64_t cut)
+uint32_t groups_count_pins(const struct node *n, uint64_t snapshot_id)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < n->group_count; i++) count += pin_find(n->group[i], cut) != NULL;
+    for (uint32_t i = 0; i < n->group_count; i++) count += pin_find(n->group[i], snapshot_id) != NULL;
     return count;
 }
 
@@ -70,10 +70,10 @@ static bool has_slots(const struct pin *p, uint16_t slot_lo, uint16_t slot_hi)
 }
 
 /* Groups may have split or merged since: mostly it is where the slots are now. */
-struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi)
+struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint16_t slot_hi)
 {
-    struct pin *p = pin_find(n->group[n->slot_group[slot_lo]], cut);
+    struct pin *p = pin_find(n->group[n->slot_group[slot_lo]], snapshot_id);
     for (uint32_t i = 0; i < n->group_count && !has_slots(p, slot_lo, slot_hi); i++)
-        p = pin_find(n->group[i], cut);
+        p = pin_find(n->group[i], snapshot_id);
     return has_slots(p, slot_lo, slot_hi) ? p : NULL;
 }

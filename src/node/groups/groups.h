@@ -10,35 +10,35 @@
 #include "node/replica/replica.h"
 
 /* NULL: there is none of that id. */
-static inline struct group *group_named(const struct node *n, uint32_t id)
+static inline struct group *group_find(const struct node *n, uint32_t id)
 {
     return id < n->group_count ? n->group[id] : NULL;
 }
 
-static inline enum hold_state hold_state(const struct node *n, const struct hold *h)
+static inline enum barrier_state barrier_state(const struct node *n, const struct reply_barrier *h)
 {
-    if (h->group == UINT32_MAX) return HOLD_READY;
-    enum hold_state state = group_hold_state(n->group[h->group], h);
-    return state == HOLD_READY && h->round > n->stale.told ? HOLD_WAIT : state;
+    if (h->group == UINT32_MAX) return BARRIER_READY;
+    enum barrier_state state = group_barrier_state(n->group[h->group], h);
+    return state == BARRIER_READY && h->invalidation_round > n->invalidation.acked_round ? BARRIER_WAIT : state;
 }
 
 /* ---- groups.c ---- */
-struct group *group_at(struct node *n, uint32_t id); /* made if it is not there */
-void ring_route(struct node *n);                     /* slots to groups, anew */
+struct group *group_get_or_create(struct node *n, uint32_t id); /* made if it is not there */
+void groups_update_routes(struct node *n);                     /* slots to groups, anew */
 /* Some other group has slots of this one, and not on disk yet. */
-bool group_is_heir(const struct group *g);
-uint32_t pins_of(const struct node *n, uint64_t cut);
+bool group_has_unflushed_merge(const struct group *g);
+uint32_t groups_count_pins(const struct node *n, uint64_t snapshot_id);
 /* That has all of them; NULL: none. */
-struct pin *pin_of_slots(const struct node *n, uint64_t cut, uint16_t slot_lo, uint16_t slot_hi);
+struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint16_t slot_hi);
 
 /* ---- inspect.c, flush.c, scrub.c, shadow.c ---- */
-void seats_check(struct node *n);
-void seats_flush(struct node *n);
+void groups_check(struct node *n);
+void groups_flush_tick(struct node *n);
 void scrub_init(struct node *n);
 void scrub_free(struct node *n);
-void scrub_look(struct node *n);
+void scrub_tick(struct node *n);
 void shadows_init(struct node *n);
 void shadows_free(struct node *n);
-void shadows_look(struct node *n);
+void shadows_tick(struct node *n);
 
 #endif

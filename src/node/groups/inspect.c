@@ -4,17 +4,17 @@
 
 bool node_group(struct node *n, uint32_t group, struct node_group_view *out)
 {
-    struct group *g = group_named(n, group);
+    struct group *g = group_find(n, group);
     if (!g || !g->px) return false;
     *out = (struct node_group_view){.leader_node = group_leader_node(g),
-                                    .leads = n->taking_part && paxos_role(g->px) == PAXOS_LEADER,
+                                    .is_leader = n->active && paxos_role(g->px) == PAXOS_LEADER,
                                     .serving = group_serves(g),
                                     .promised = paxos_promised(g->px),
                                     .chosen = paxos_chosen(g->px),
                                     .accepted = paxos_next_position(g->px) - 1,
-                                    .log_first = log_first(n->log, group),
+                                    .log_first = wal_first(n->wal, group),
                                     .installing = g->shard == NULL,
-                                    .doubted = g->doubt != GROUP_SURE,
+                                    .suspect = g->suspect != REPLICA_HEALTHY,
                                     .replica = g->replica,
                                     .slot_lo = g->slot_lo,
                                     .slot_hi = g->slot_hi,
@@ -35,10 +35,10 @@ uint32_t node_group_count(const struct node *n)
 bool node_digest(struct node *n, uint32_t group, uint64_t *position, uint64_t *digest,
                  uint64_t *keys)
 {
-    struct group *g = group_named(n, group);
+    struct group *g = group_find(n, group);
     if (!g || !g->px || !g->shard || n->identity.witness) return false;
     *position = g->shard->applied;
-    return space_digest(g->shard->space, digest, keys) != ENGINE_E_IO;
+    return layers_digest(g->shard->layers, digest, keys) != ENGINE_E_IO;
 }
 
 uint16_t node_id(const struct node *n)
@@ -46,21 +46,21 @@ uint16_t node_id(const struct node *n)
     return n->identity.node;
 }
 
-bool node_knows_life(const struct node *n, const struct node *of)
+bool node_knows_incarnation(const struct node *n, const struct node *of)
 {
-    return n->identity.known[of->identity.node].id == of->identity.lives.id[0];
+    return n->identity.known[of->identity.node].id == of->identity.history.id[0];
 }
 
-bool node_takes_part(const struct node *n)
+bool node_is_active(const struct node *n)
 {
-    return n->taking_part;
+    return n->active;
 }
 
 bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_row *out)
 {
     *out = (struct ring_row){.type = type};
     switch (type) {
-    case RING_ROW_SETTINGS: out->settings = n->ring; return n->ring_there;
+    case RING_ROW_SETTINGS: out->settings = n->ring; return n->ring_known;
     case RING_ROW_NODE:
         if (id > RING_NODES_MAX) return false;
         out->node = n->ring_node[id];
@@ -72,15 +72,15 @@ bool node_ring_row(const struct node *n, uint8_t type, uint32_t id, struct ring_
     }
 }
 
-void seats_check(struct node *n)
+void groups_check(struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (!g->px) continue;
-        if (n->taking_part) {
+        if (n->active) {
             paxos_check(g->px);
             ASSERT(!g->shard || paxos_chosen(g->px) == g->shard->applied || g->broken ||
-                   g->doubt == GROUP_LOST);
+                   g->suspect == REPLICA_LOST);
             ASSERT(!g->leading || paxos_role(g->px) == PAXOS_LEADER);
         }
         if (g->shard) shard_check(g->shard);

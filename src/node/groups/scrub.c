@@ -10,21 +10,21 @@
 #include "node/groups/groups.h"
 #include "base/mem.h"
 
-#define PASS        (86400ull * 1000 * MS) /* for all files */
+#define PASS_DURATION        (86400ull * 1000 * MS) /* for all files */
 #define PAUSE_MAX   (600ull * 1000 * MS)
 #define RATE        (8u << 20)  /* bytes a second, while it reads; */
 #define RATE_URGENT (64u << 20) /* ... because something could not be read */
-#define SETTLE      (3000 * MS) /* all have said by then what they doubt */
-#define MEND_AGAIN  (10000 * MS)
+#define REPAIR_DELAY      (3000 * MS) /* all have said by then what they doubt */
+#define REPAIR_RETRY  (10000 * MS)
 
 struct scrub {
     struct node *node;
     struct io_work work;
     bool busy, urgent;
-    bool mends; /* damage was found, and is there yet */
-    uint64_t at, mend_at;
+    bool needs_repair; /* damage was found, and is there yet */
+    uint64_t at, repair_at;
     /* the call under way */
-    uint64_t place, size, rate;
+    uint64_t cursor, size, rate;
     struct engine_damage damage;
     struct shard_loss *loss;
     uint32_t loss_count;
@@ -50,71 +50,71 @@ void node_scrub(struct node *n)
 {
     if (n->scrub->urgent) return;
     n->scrub->urgent = true;
-    n->scrub->place = 0;
+    n->scrub->cursor = 0;
     n->scrub->at = n->now;
 }
 
 /* ---- looking ---- */
 
-static void look_run(void *ctx) /* off the reactor */
+static void scan_run(void *ctx) /* off the reactor */
 {
     struct scrub *s = ctx;
     struct engine *e = s->node->config.engine;
     buf_clear(&s->damage.lo);
     buf_clear(&s->damage.hi);
-    s->size = e->ops->scrub(e, &s->place, s->rate, &s->damage);
+    s->size = e->ops->scrub(e, &s->cursor, s->rate, &s->damage);
 }
 
 /* Every replica here that may have keys in the damaged file. */
-static void found_damage(struct scrub *s)
+static void mark_damaged(struct scrub *s)
 {
     struct node *n = s->node;
     uint16_t lo = be16_get(s->damage.lo.data), hi = be16_get(s->damage.hi.data);
-    if (!s->mends) s->mend_at = n->now + SETTLE;
-    s->mends = true;
-    node_log(n, LOG_LEVEL_ERROR, "%s", s->damage.what);
+    if (!s->needs_repair) s->repair_at = n->now + REPAIR_DELAY;
+    s->needs_repair = true;
+    node_log(n, LOG_LEVEL_ERROR, "%s", s->damage.description);
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        if (!g->px || g->dying || g->slot_lo > hi || g->slot_hi <= lo) continue;
+        if (!g->px || g->dropping || g->slot_lo > hi || g->slot_hi <= lo) continue;
         g->damaged = true;
-        group_rebuild(g, s->damage.what);
+        group_rebuild(g, s->damage.description);
     }
 }
 
-static void look_done(void *ctx)
+static void scan_done(void *ctx)
 {
     struct scrub *s = ctx;
     struct node *n = s->node;
-    node_begin(n);
+    node_begin_event(n);
     s->busy = false;
-    if (s->damage.hi.size >= 2 && s->damage.lo.size >= 2) found_damage(s);
-    if (!s->place) s->urgent = false;
-    uint64_t whole = n->config.engine->ops->disk_bytes(n->config.engine), pause = PAUSE_MAX;
-    if (s->place && whole > s->size) pause = PASS / (whole / (s->size + 1) + 1);
+    if (s->damage.hi.size >= 2 && s->damage.lo.size >= 2) mark_damaged(s);
+    if (!s->cursor) s->urgent = false;
+    uint64_t total_bytes = n->config.engine->ops->disk_bytes(n->config.engine), pause = PAUSE_MAX;
+    if (s->cursor && total_bytes > s->size) pause = PASS_DURATION / (total_bytes / (s->size + 1) + 1);
     s->at = n->now + (s->urgent ? 0 : pause < PAUSE_MAX ? pause : PAUSE_MAX);
 }
 
 /* ---- mending ---- */
 
 /* Nothing here uses its state, and others have it. */
-static bool may_lose(struct group *g)
+static bool may_discard(struct group *g)
 {
-    if (!paxos_installing(g->px) || (g->doubt && g->lone)) return false;
-    if (g->installing || g->bearing || group_is_heir(g)) return false;
-    return !g->shard || !space_flushing(g->shard->space);
+    if (!paxos_installing(g->px) || (g->suspect && g->no_successor)) return false;
+    if (g->installing || g->lifecycle_pending || group_has_unflushed_merge(g)) return false;
+    return !g->shard || !layers_flushing(g->shard->layers);
 }
 
-static void mend_run(void *ctx)
+static void repair_run(void *ctx)
 {
     struct scrub *s = ctx;
-    s->result = shard_mend(s->node->config.engine, s->loss, s->loss_count);
+    s->result = shard_repair(s->node->config.engine, s->loss, s->loss_count);
 }
 
-static void mend_done(void *ctx)
+static void repair_done(void *ctx)
 {
     struct scrub *s = ctx;
     struct node *n = s->node;
-    node_begin(n);
+    node_begin_event(n);
     s->busy = false;
     if (s->result < 0) {
         node_log(n, LOG_LEVEL_ERROR,
@@ -122,24 +122,24 @@ static void mend_done(void *ctx)
                  strerror(-s->result));
         return;
     }
-    s->mends = false;
+    s->needs_repair = false;
     if (s->result > 0) {
         node_log(n, LOG_LEVEL_WARN, "the node starts again, without what is damaged in its store");
-        n->restart_asked = true;
+        n->restart_requested = true;
         return;
     }
     for (uint32_t i = 0; i < n->group_count; i++) n->group[i]->damaged = false;
 }
 
-static void mend(struct scrub *s)
+static void repair(struct scrub *s)
 {
     struct node *n = s->node;
-    s->mend_at = n->now + MEND_AGAIN / 20;
+    s->repair_at = n->now + REPAIR_RETRY / 20;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
-        if (!g->damaged || !g->px || may_lose(g)) continue;
+        if (!g->damaged || !g->px || may_discard(g)) continue;
         group_rebuild(g,
-                      s->damage.what); /* it may have got a snapshot meanwhile, into this store */
+                      s->damage.description); /* it may have got a snapshot meanwhile, into this store */
         return;
     }
     s->loss = mem_realloc(s->loss, (n->group_count + 1) * sizeof *s->loss);
@@ -151,23 +151,23 @@ static void mend(struct scrub *s)
         g->shard = NULL;
         s->loss[s->loss_count++] = (struct shard_loss){g->id, paxos_chosen(g->px)};
     }
-    s->mend_at = n->now + MEND_AGAIN;
+    s->repair_at = n->now + REPAIR_RETRY;
     s->busy = true;
-    s->work = (struct io_work){.run = mend_run, .done = mend_done, .ctx = s};
+    s->work = (struct io_work){.run = repair_run, .done = repair_done, .ctx = s};
     io_work(n->io, &s->work);
 }
 
-void scrub_look(struct node *n)
+void scrub_tick(struct node *n)
 {
     struct scrub *s = n->scrub;
     const struct engine *e = n->config.engine;
-    if (s->busy || !n->taking_part || n->restart_asked || !e || !e->ops->scrub) return;
-    if (s->mends && !s->urgent && node_due(n, s->mend_at)) {
-        mend(s);
+    if (s->busy || !n->active || n->restart_requested || !e || !e->ops->scrub) return;
+    if (s->needs_repair && !s->urgent && node_due(n, s->repair_at)) {
+        repair(s);
     } else if (node_due(n, s->at)) {
         s->busy = true;
         s->rate = s->urgent ? RATE_URGENT : RATE;
-        s->work = (struct io_work){.run = look_run, .done = look_done, .ctx = s, .batch = true};
+        s->work = (struct io_work){.run = scan_run, .done = scan_done, .ctx = s, .batch = true};
         io_work(n->io, &s->work);
     }
 }

@@ -31,7 +31,7 @@ struct shadows {
     uint64_t trimmed_bytes; /* the node's applied bytes, when it last flushed every group */
     uint32_t trim_left;     /* groups with lower ids are still to be flushed for the log's sake */
 
-    struct space_shadow *estimate; /* NULL: none is running */
+    struct layers_shadow *estimate; /* NULL: none is running */
     uint32_t group;
     struct group_shadow result;
     struct io_work work;
@@ -45,14 +45,14 @@ void shadows_init(struct node *n)
 
 void shadows_free(struct node *n)
 {
-    space_shadow_free(n->shadows->estimate);
+    layers_shadow_free(n->shadows->estimate);
     mem_free(n->shadows->of);
     mem_free(n->shadows);
 }
 
 static bool has_data(const struct group *g)
 {
-    return g->shard && !g->dying && !g->shard->witness && g->shard->applied > g->shard->flushed;
+    return g->shard && !g->dropping && !g->shard->witness && g->shard->applied > g->shard->flushed;
 }
 
 /* ---- estimating ---- */
@@ -62,14 +62,14 @@ static void estimate_from(struct shadows *s, uint32_t group);
 static void estimate_run(void *ctx) /* on a pool thread */
 {
     struct shadows *s = ctx;
-    s->result.bytes = space_shadow_estimate(s->estimate, s->stride);
+    s->result.bytes = layers_shadow_estimate(s->estimate, s->stride);
 }
 
 static void estimate_done(void *ctx)
 {
     struct shadows *s = ctx;
-    node_begin(s->node);
-    space_shadow_free(s->estimate);
+    node_begin_event(s->node);
+    layers_shadow_free(s->estimate);
     s->estimate = NULL;
     s->of[s->group] = s->result;
     estimate_from(s, s->group + 1);
@@ -82,18 +82,18 @@ static void estimate_from(struct shadows *s, uint32_t group)
     for (; group < s->count; group++) {
         struct group *g = n->group[group];
         if (!has_data(g) || s->of[group].applied == g->shard->applied) continue;
-        if (space_flushing(g->shard->space)) { /* the result would be void */
+        if (layers_flushing(g->shard->layers)) { /* the result would be void */
             s->round_at = n->now + ROUND_EVERY;
             continue;
         }
         s->group = group;
         s->result = (struct group_shadow){g->shard->applied, g->shard->flushed, 0};
-        s->estimate = space_shadow_new(g->shard->space);
+        s->estimate = layers_shadow_new(g->shard->layers);
         s->work = (struct io_work){.run = estimate_run, .done = estimate_done, .ctx = s};
         return io_work(n->io, &s->work);
     }
     s->flush_due = true;
-    node_look_at(n, 0);
+    node_schedule_tick(n, 0);
 }
 
 static void round_begin(struct shadows *s)
@@ -101,7 +101,7 @@ static void round_begin(struct shadows *s)
     struct node *n = s->node;
     uint64_t memory = 0;
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (has_data(n->group[i])) memory += space_recent_bytes(n->group[i]->shard->space);
+        if (has_data(n->group[i])) memory += layers_memtable_bytes(n->group[i]->shard->layers);
     s->of = mem_realloc(s->of, n->group_count * sizeof *s->of);
     while (s->count < n->group_count) s->of[s->count++] = (struct group_shadow){0};
     s->stride = memory / SAMPLE_BYTES + 1;
@@ -112,25 +112,25 @@ static void round_begin(struct shadows *s)
 
 static uint64_t threshold_bytes(const struct node *n)
 {
-    uint64_t most = n->config.memory_bytes, least = most / SHARE, share = n->engine_bytes / SHARE;
+    uint64_t most = n->config.memtable_bytes, least = most / SHARE, share = n->engine_bytes / SHARE;
     return share < least ? least : share > most ? most : share;
 }
 
 static bool is_any_flushing(const struct node *n)
 {
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->shard && space_flushing(n->group[i]->shard->space)) return true;
+        if (n->group[i]->shard && layers_flushing(n->group[i]->shard->layers)) return true;
     return false;
 }
 
-static bool log_is_worth_trimming(const struct shadows *s)
+static bool wal_is_worth_trimming(const struct shadows *s)
 {
     const struct node_config *c = &s->node->config;
-    uint64_t unit = c->memory_bytes > c->log_segment_bytes ? c->memory_bytes : c->log_segment_bytes;
+    uint64_t unit = c->memtable_bytes > c->wal_segment_bytes ? c->memtable_bytes : c->wal_segment_bytes;
     return s->node->applied_bytes - s->trimmed_bytes >= 2 * unit;
 }
 
-static void flush_next_for_log(struct shadows *s)
+static void flush_next_for_wal(struct shadows *s)
 {
     while (s->trim_left) {
         struct group *g = s->node->group[--s->trim_left];
@@ -157,27 +157,27 @@ static void round_due(struct shadows *s)
 {
     struct node *n = s->node;
     uint64_t written = n->applied_bytes - s->applied_bytes;
-    bool busy = written >= n->config.memory_bytes; /* then memtables are flushed soon anyway */
-    bool quiet = written < n->config.memory_bytes / SHARE;
+    bool busy = written >= n->config.memtable_bytes; /* then memtables are flushed soon anyway */
+    bool quiet = written < n->config.memtable_bytes / SHARE;
     s->applied_bytes = n->applied_bytes;
-    if (quiet && log_is_worth_trimming(s)) {
+    if (quiet && wal_is_worth_trimming(s)) {
         s->trimmed_bytes = n->applied_bytes;
         s->trim_left = n->group_count;
     }
     s->round_at = quiet ? 0 : n->now + ROUND_EVERY;
     if (busy)
-        node_look_at(n, s->round_at);
+        node_schedule_tick(n, s->round_at);
     else
         round_begin(s);
 }
 
-void shadows_look(struct node *n)
+void shadows_tick(struct node *n)
 {
     struct shadows *s = n->shadows;
     if (s->estimate || MUTANT(MUTANT_SHADOW_NEVER_FLUSHED)) return;
     if ((s->flush_due || s->trim_left) && !is_any_flushing(n)) /* one flush at a time */
-        s->trim_left ? flush_next_for_log(s) : flush_most_shadowing(s);
-    if (s->flush_due || s->trim_left) node_look_at(n, 0);
+        s->trim_left ? flush_next_for_wal(s) : flush_most_shadowing(s);
+    if (s->flush_due || s->trim_left) node_schedule_tick(n, 0);
     if (!s->round_at && n->applied_bytes != s->applied_bytes) s->round_at = n->now + ROUND_EVERY;
     if (s->round_at && node_due(n, s->round_at)) round_due(s);
 }

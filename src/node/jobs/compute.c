@@ -27,10 +27,10 @@ static void step_run(void *ctx)
 static void step_done(void *ctx)
 {
     struct task_attempt *a = ctx;
-    node_begin(a->node);
+    node_begin_event(a->node);
     a->working = false;
     a->records = a->records_done;
-    if (a->state == TASK_RUNS) a->bytes = a->bytes_done;
+    if (a->state == TASK_RUNNING) a->bytes = a->bytes_done;
     attempt_next(a);
 }
 
@@ -43,15 +43,15 @@ void attempt_step(struct task_attempt *a, void (*run)(struct task_attempt *a))
     io_work(a->node->io, &a->work);
 }
 
-static void fails(struct task_attempt *a, const char *format, ...)
+static void step_fail(struct task_attempt *a, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-static void fails(struct task_attempt *a, const char *format, ...)
+static void step_fail(struct task_attempt *a, const char *format, ...)
 {
     va_list args;
     if (a->failed) return;
     a->failed = true;
     va_start(args, format);
-    (void)vsnprintf(a->why, sizeof a->why, format, args);
+    (void)vsnprintf(a->error, sizeof a->error, format, args);
     va_end(args);
 }
 
@@ -63,7 +63,7 @@ void attempt_close(struct task_attempt *a)
 
 static void begin(struct task_attempt *a)
 {
-    bool reduces = attempt_reduces(a);
+    bool reduces = attempt_is_reduce(a);
     if (a->engine) return;
     a->engine = task_engine_new(
         &(struct task_engine_options){.spec = &a->spec,
@@ -72,7 +72,7 @@ static void begin(struct task_attempt *a)
                                                .tasks = a->spec.tasks,
                                                .partitions = a->reduces,
                                                .reduces = reduces},
-                                      .nursery = a->node->tasks->nursery,
+                                      .fork_server = a->node->tasks->fork_server,
                                       .dir = a->node->config.job_dir,
                                       .out = job_output_put,
                                       .ctx = a->output});
@@ -86,9 +86,9 @@ static void pump(struct task_attempt *a, int wait_ms)
     a->records_done = counts.records;
     if (a->engine_state == TASK_ENGINE_RUNS) return;
     if (a->engine_state == TASK_ENGINE_FAILED)
-        fails(a, "%s", task_engine_error(a->engine));
+        step_fail(a, "%s", task_engine_error(a->engine));
     else if (!job_output_end(a->output, why))
-        fails(a, "%s", why);
+        step_fail(a, "%s", why);
     attempt_close(a);
 }
 
@@ -114,17 +114,17 @@ static int record_type_of(uint8_t object)
     }
 }
 
-static bool wants(void *ctx, struct bytes key, uint8_t type)
+static bool key_selected(void *ctx, struct bytes key, uint8_t type)
 {
     struct task_attempt *a = ctx;
     int record = record_type_of(type);
     buf_clear(&a->key);
     buf_append_bytes(&a->key, key);
-    return record >= 0 && job_spec_wants(&a->spec, key, (uint8_t)record);
+    return record >= 0 && job_spec_matches(&a->spec, key, (uint8_t)record);
 }
 
 /* Keys are all that counting them takes. */
-static bool wants_values(const struct job_spec *s)
+static bool needs_values(const struct job_spec *s)
 {
     const struct job_query *q = &s->query;
     return s->kind != JOB_KIND_QUERY || q->op != JOB_OP_COUNT || q->field.size ||
@@ -135,7 +135,7 @@ static bool wants_values(const struct job_spec *s)
 static struct bytes scored_items(struct bytes items, struct buf *out)
 {
     buf_clear(out);
-    for (struct reader r = reader_of(items); reader_left(&r);) {
+    for (struct reader r = reader_of(items); reader_remaining(&r);) {
         buf_blob(out, reader_blob(&r));
         buf_append_bytes(out, reader_blob(&r));
     }
@@ -146,9 +146,9 @@ static struct bytes scored_items(struct bytes items, struct buf *out)
 static void feed_records(struct task_attempt *a, bool values)
 {
     struct reader r = reader_of(buf_bytes(&a->records_read));
-    struct cut_record rec;
+    struct db_snapshot_record rec;
     struct buf scored = {0};
-    while (!a->failed && cut_record_next(&r, !values, &rec)) {
+    while (!a->failed && db_snapshot_record_next(&r, !values, &rec)) {
         struct record to = {.type = (uint8_t)record_type_of(rec.type), .count = 1, .key = rec.key};
         if (rec.type == OBJECT_STRING) {
             to.rest = rec.value;
@@ -170,24 +170,24 @@ static void feed_records(struct task_attempt *a, bool values)
 
 static void read_piece(struct task_attempt *a)
 {
-    bool values = wants_values(&a->spec);
-    struct cut_reading what = {.count = PIECE_KEYS,
+    bool values = needs_values(&a->spec);
+    struct db_snapshot_read_options options = {.count = PIECE_KEYS,
                                .bytes_max = PIECE_BYTES,
                                .value_max = SNAPSHOT_VALUE_MAX,
                                .no_values = !values,
-                               .wants = wants,
+                               .filter = key_selected,
                                .ctx = a};
-    switch (snapshot_piece(a->stream, &a->place, &what, &a->records_read)) {
+    switch (snapshot_read_batch(a->stream, &a->cursor, &options, &a->records_read)) {
     case SNAPSHOT_END: a->all_read = true; break;
-    case SNAPSHOT_PIECE: break;
+    case SNAPSHOT_MORE: break;
     case SNAPSHOT_E_TOO_LARGE:
-        fails(a,
+        step_fail(a,
               "the value of key '%.*s' is larger than %u MiB, which no job can read; leave it out "
               "by MATCH",
               (int)(a->key.size < 100 ? a->key.size : 100), (const char *)a->key.data,
               SNAPSHOT_VALUE_MAX >> 20);
         return;
-    default: fails(a, "the storage engine failed to read the snapshot"); return;
+    default: step_fail(a, "the storage engine failed to read the snapshot"); return;
     }
     feed_records(a, values);
 }
@@ -198,25 +198,25 @@ void attempt_run_map(struct task_attempt *a)
     if (!a->stream) a->all_read = true;
     uint64_t bytes = a->bytes_done;
     for (uint32_t i = 0; i < STEP_KEYS / PIECE_KEYS && !a->all_read && !a->failed &&
-                         a->bytes_done - bytes < STEP_BYTES && task_engine_has_room(a->engine);
+                         a->bytes_done - bytes < STEP_BYTES && task_engine_can_feed(a->engine);
          i++)
         read_piece(a);
     if (a->failed) return;
     if (a->all_read)
         end_input(a);
     else
-        pump(a, task_engine_has_room(a->engine) ? 0 : PUMP_MS);
+        pump(a, task_engine_can_feed(a->engine) ? 0 : PUMP_MS);
 }
 
 /* ---- reduces ---- */
 
-size_t pairs_whole(struct bytes s, size_t max)
+size_t complete_pairs_size(struct bytes s, size_t max)
 {
     struct reader r = reader_of(s);
     size_t whole = 0;
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         (void)reader_blob(&r), (void)reader_blob(&r);
-        size_t at = s.size - reader_left(&r);
+        size_t at = s.size - reader_remaining(&r);
         if (r.bad || (whole && at > max)) break;
         whole = at;
     }
@@ -226,25 +226,25 @@ size_t pairs_whole(struct bytes s, size_t max)
 /* What is here comes from the output itself. */
 static void read_local(struct task_attempt *a, struct fetch *f)
 {
-    if (f->whole) return;
+    if (f->complete) return;
     if (!job_output_read(f->local, a->task - a->maps, f->offset, JOB_PIECE_BYTES, &f->taken,
-                         &f->whole)) {
-        fails(a, "the output of map %u, on this node, cannot be read", f->map);
+                         &f->complete)) {
+        step_fail(a, "the output of map %u, on this node, cannot be read", f->map);
         return;
     }
-    f->offset += f->taken.size - f->left;
+    f->offset += f->taken.size - f->partial_bytes;
 }
 
 static bool feed_from(struct task_attempt *a, struct fetch *f)
 {
     if (f->local) read_local(a, f);
-    size_t whole = pairs_whole(buf_bytes(&f->taken), SIZE_MAX);
+    size_t whole = complete_pairs_size(buf_bytes(&f->taken), SIZE_MAX);
     task_engine_feed(a->engine, bytes_of(f->taken.data, whole));
     a->bytes_done += whole;
     buf_drop_front(&f->taken, whole);
-    f->left = f->taken.size;
-    if (f->whole && f->left) fails(a, "the output of map %u broke off", f->map);
-    return f->local && !f->whole;
+    f->partial_bytes = f->taken.size;
+    if (f->complete && f->partial_bytes) step_fail(a, "the output of map %u broke off", f->map);
+    return f->local && !f->complete;
 }
 
 /* Something of each that there is something of. */
@@ -253,13 +253,13 @@ static void feed_fetches(struct task_attempt *a)
     bool more = false;
     for (int i = 0; i < TASK_FETCHES && !a->failed; i++) {
         struct fetch *f = &a->fetch[i];
-        if (!f->open || f->fed || !(f->local || f->taken.size > f->left || f->whole)) continue;
-        if (!task_engine_has_room(a->engine)) {
+        if (!f->open || f->fed || !(f->local || f->taken.size > f->partial_bytes || f->complete)) continue;
+        if (!task_engine_can_feed(a->engine)) {
             more = true;
             break;
         }
         more |= feed_from(a, f);
-        f->fed = f->whole;
+        f->fed = f->complete;
     }
     a->more = more;
 }
@@ -269,13 +269,13 @@ void attempt_run_reduce(struct task_attempt *a)
     begin(a);
     for (int i = 0; i < STEP_PIECES && !a->failed; i++) {
         feed_fetches(a);
-        if (!a->more || !task_engine_has_room(a->engine)) break;
+        if (!a->more || !task_engine_can_feed(a->engine)) break;
     }
     if (a->failed) return;
     if (a->no_more_maps && !a->more)
         end_input(a);
     else
-        pump(a, task_engine_has_room(a->engine) ? 0 : PUMP_MS);
+        pump(a, task_engine_can_feed(a->engine) ? 0 : PUMP_MS);
 }
 
 /* ---- staging ---- */
@@ -288,10 +288,10 @@ void attempt_read_staged(struct task_attempt *a)
     for (size_t max = JOB_STAGE_BYTES;; max = JOB_PAIR_MAX + 64) {
         buf_clear(&a->pairs);
         if (!job_output_read(a->output, 0, a->staged, max, &a->pairs, &end)) {
-            fails(a, "the output of the reduce cannot be read again");
+            step_fail(a, "the output of the reduce cannot be read again");
             return;
         }
-        size_t whole = pairs_whole(buf_bytes(&a->pairs), JOB_STAGE_BYTES);
+        size_t whole = complete_pairs_size(buf_bytes(&a->pairs), JOB_STAGE_BYTES);
         if (whole || end) {
             a->pairs.size = whole;
             break;
@@ -299,6 +299,6 @@ void attempt_read_staged(struct task_attempt *a)
         if (max > JOB_STAGE_BYTES) break;
     }
     if (a->pairs.size > JOB_PAIR_MAX || (!a->pairs.size && !end))
-        fails(a, "a pair of the result is larger than %u MiB; emit less under one key",
+        step_fail(a, "a pair of the result is larger than %u MiB; emit less under one key",
               JOB_PAIR_MAX >> 20);
 }

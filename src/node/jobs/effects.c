@@ -7,28 +7,28 @@
 
 #include <inttypes.h>
 
-#define CUT_SPARE_MS (60 * 1000ull) /* a job's snapshot outlives its time limit by so much */
+#define SNAPSHOT_TTL_MARGIN_MS (60 * 1000ull) /* a job's snapshot outlives its time limit by so much */
 #define TEXT_NO_SNAPSHOT                                                                           \
     "there is no snapshot of that id (any more); SNAPSHOT LIST shows which there are"
 
-static void step_of(struct owned *o, enum job_event_type type)
+static void step_event(struct owned_job *o, enum job_event_type type)
 {
     owned_step(o, (struct job_event){.type = (uint8_t)type});
 }
 
 /* ---- tasks ---- */
 
-static void put_inputs(const struct owned *o, struct buf *out)
+static void put_inputs(const struct owned_job *o, struct buf *out)
 {
-    for (uint32_t i = 0; i < o->machine.maps; i++) {
-        const struct job_task *t = &o->machine.task[i];
+    for (uint32_t i = 0; i < o->state.maps; i++) {
+        const struct job_task *t = &o->state.task[i];
         job_input_put(out, &(struct job_input){(uint16_t)t->winner_node, t->winner});
     }
 }
 
-void owned_start(struct owned *o, uint32_t task, uint32_t number, uint32_t node)
+void owned_start(struct owned_job *o, uint32_t task, uint32_t number, uint32_t node)
 {
-    const struct job *j = &o->machine;
+    const struct job *j = &o->state;
     struct buf inputs = {0};
     struct job_msg m = {.type = JOB_MSG_START,
                         .job = o->id,
@@ -50,7 +50,7 @@ void owned_start(struct owned *o, uint32_t task, uint32_t number, uint32_t node)
     buf_deinit(&inputs);
 }
 
-static void kill_run(struct owned *o, const struct job_effect *fx)
+static void kill_run(struct owned_job *o, const struct job_effect *fx)
 {
     struct job_msg m = {.type = JOB_MSG_KILL,
                         .job = o->id,
@@ -58,125 +58,125 @@ static void kill_run(struct owned *o, const struct job_effect *fx)
                         .task = fx->task,
                         .number = fx->attempt.number};
     (void)job_send(o->node, (uint16_t)fx->node, &m);
-    if (job_is_map(&o->machine, fx->task)) return;
-    jobs_ask_numbers(o->node, "synod|job", "UNSTAGE",
+    if (job_is_map(&o->state, fx->task)) return;
+    jobs_call_numbers(o->node, "synod|job", "UNSTAGE",
                      (uint64_t[]){o->id, fx->task, fx->attempt.epoch, fx->attempt.number}, 4,
                      (struct bytes){0}, NULL, NULL);
 }
 
-static void tell_all(struct owned *o, enum job_msg_type type)
+static void broadcast(struct owned_job *o, enum job_msg_type type)
 {
-    struct job_msg m = {.type = (uint8_t)type, .job = o->id, .epoch = o->machine.epoch};
-    for (uint16_t id = 1; id <= o->node->node_max; id++)
+    struct job_msg m = {.type = (uint8_t)type, .job = o->id, .epoch = o->state.epoch};
+    for (uint16_t id = 1; id <= o->node->node_id_max; id++)
         if (id == o->node->identity.node || o->node->peers[id]) (void)job_send(o->node, id, &m);
 }
 
-void owned_fence(struct owned *o)
+void owned_fence(struct owned_job *o)
 {
-    tell_all(o, JOB_MSG_FENCE);
+    broadcast(o, JOB_MSG_FENCE);
 }
 
 /* ---- the cut ---- */
 
-void jobs_drop_cut(struct node *n, uint64_t cut)
+void jobs_drop_snapshot(struct node *n, uint64_t snapshot)
 {
-    jobs_ask_numbers(n, "synod|snapshot", "DROP", &cut, 1, (struct bytes){0}, NULL, NULL);
-    cut_drop(n, cut);
+    jobs_call_numbers(n, "synod|snapshot", "DROP", &snapshot, 1, (struct bytes){0}, NULL, NULL);
+    db_snapshot_release(n, snapshot);
 }
 
-static void cut_failed(struct owned *o, struct bytes why)
+static void snapshot_failed(struct owned_job *o, struct bytes why)
 {
     owned_log(o, "no snapshot: %.*s", (int)why.size, (const char *)why.data);
-    owned_step(o, (struct job_event){.type = JOB_EV_CUT_FAILED, .text = why});
+    owned_step(o, (struct job_event){.type = JOB_EV_SNAPSHOT_FAILED, .text = why});
 }
 
-static void cut_ranged(struct owned *o, int32_t count)
+static void on_snapshot_ranges(struct owned_job *o, int32_t count)
 {
-    uint64_t cut = o->cut;
+    uint64_t snapshot = o->new_snapshot;
     bool own = !o->spec.snapshot;
-    o->cut = 0;
-    bool kept = MUTANT(MUTANT_JOB_NEW_CUT) && (uint32_t)count == o->machine.maps;
-    if (count > 0 && (kept || job_set_maps(&o->machine, (uint32_t)count))) {
-        ranges_hold(o);
-        owned_step(o, (struct job_event){.type = JOB_EV_CUT_MADE, .snapshot = cut});
+    o->new_snapshot = 0;
+    bool kept = MUTANT(MUTANT_JOB_NEW_DB_SNAPSHOT) && (uint32_t)count == o->state.maps;
+    if (count > 0 && (kept || job_set_maps(&o->state, (uint32_t)count))) {
+        ranges_set_holders(o);
+        owned_step(o, (struct job_event){.type = JOB_EV_SNAPSHOT_CREATED, .snapshot = snapshot});
         return;
     }
-    if (own) jobs_drop_cut(o->node, cut);
+    if (own) jobs_drop_snapshot(o->node, snapshot);
     if (count > 0)
-        cut_failed(o, BYTES("the snapshot has more parts than a job may have tasks"));
+        snapshot_failed(o, BYTES("the snapshot has more parts than a job may have tasks"));
     else
-        cut_failed(o, count == RANGES_GONE ? BYTES(TEXT_NO_SNAPSHOT)
+        snapshot_failed(o, count == RANGES_NO_SNAPSHOT ? BYTES(TEXT_NO_SNAPSHOT)
                                            : BYTES("the snapshot's row could not be read"));
 }
 
-static void cut_made(void *ctx, struct outcome got)
+static void on_snapshot_created(void *ctx, struct parsed_reply got)
 {
-    struct owned *o = ctx;
-    if (got.type != OUTCOME_STRING || !cut_name_get(got.bytes, &o->cut))
-        cut_failed(o, got.bytes);
+    struct owned_job *o = ctx;
+    if (got.type != REPLY_TYPE_STRING || !db_snapshot_name_get(got.bytes, &o->new_snapshot))
+        snapshot_failed(o, got.bytes);
     else
-        ranges_ask(o, o->cut, cut_ranged);
+        ranges_load(o, o->new_snapshot, on_snapshot_ranges);
 }
 
-static void make_cut(struct owned *o)
+static void create_snapshot(struct owned_job *o)
 {
-    uint64_t ttl_ms = o->spec.limits.time_ms + CUT_SPARE_MS;
-    o->cut = o->spec.snapshot;
-    if (o->cut)
-        ranges_ask(o, o->cut, cut_ranged);
+    uint64_t ttl_ms = o->spec.limits.time_ms + SNAPSHOT_TTL_MARGIN_MS;
+    o->new_snapshot = o->spec.snapshot;
+    if (o->new_snapshot)
+        ranges_load(o, o->new_snapshot, on_snapshot_ranges);
     else
-        cut_begin(o->node, jobs_request(o->node, "snapshot|create", cut_made, o),
-                  ttl_ms < CUT_TTL_MAX_MS ? ttl_ms : CUT_TTL_MAX_MS, o->id);
+        db_snapshot_create(o->node, jobs_request(o->node, "snapshot|create", on_snapshot_created, o),
+                  ttl_ms < DB_SNAPSHOT_TTL_MAX_MS ? ttl_ms : DB_SNAPSHOT_TTL_MAX_MS, o->id);
 }
 
-bool owned_forgotten(struct owned *o, struct outcome got)
+bool owned_end_if_deleted(struct owned_job *o, struct parsed_reply got)
 {
-    if (got.type != OUTCOME_NIL) return false;
-    tell_all(o, JOB_MSG_DROP);
-    step_of(o, JOB_EV_DEPOSED);
+    if (got.type != REPLY_TYPE_NIL) return false;
+    broadcast(o, JOB_MSG_DROP);
+    step_event(o, JOB_EV_DEPOSED);
     return true;
 }
 
 /* ---- the record ---- */
 
-static void record_written(void *ctx, struct outcome got)
+static void record_written(void *ctx, struct parsed_reply got)
 {
-    struct owned *o = ctx;
-    struct job_event ev = {.type = JOB_EV_WRITE_LOST, .revision = o->machine.revision};
-    if (owned_forgotten(o, got)) return;
-    if (outcome_is(got, 1)) ev.type = JOB_EV_WRITTEN;
-    if (outcome_is(got, 0)) ev.type = JOB_EV_DEPOSED;
+    struct owned_job *o = ctx;
+    struct job_event ev = {.type = JOB_EV_WRITE_UNKNOWN, .revision = o->state.revision};
+    if (owned_end_if_deleted(o, got)) return;
+    if (reply_is_integer(got, 1)) ev.type = JOB_EV_WRITTEN;
+    if (reply_is_integer(got, 0)) ev.type = JOB_EV_DEPOSED;
     owned_step(o, ev);
 }
 
-static void write_record(struct owned *o, const struct job_effect *fx)
+static void write_record(struct owned_job *o, const struct job_effect *fx)
 {
-    jobs_ask_numbers(
+    jobs_call_numbers(
         o->node, "synod|job", "RECORD",
-        (uint64_t[]){o->id, o->machine.epoch, fx->revision, fx->base_epoch, fx->base_revision}, 5,
+        (uint64_t[]){o->id, o->state.epoch, fx->revision, fx->base_epoch, fx->base_revision}, 5,
         buf_bytes(&o->record), record_written, o);
 }
 
 /* ---- publishing ---- */
 
-static void publish_failed(struct owned *o, struct bytes why, bool retry)
+static void publish_failed(struct owned_job *o, struct bytes why, bool retry)
 {
     owned_log(o, "the result cannot be published: %.*s", (int)why.size, (const char *)why.data);
     owned_step(o, (struct job_event){.type = JOB_EV_PUBLISH_FAILED, .text = why, .retry = retry});
 }
 
-static void published(void *ctx, struct outcome got)
+static void published(void *ctx, struct parsed_reply got)
 {
-    struct owned *o = ctx;
-    bool passing = outcome_passes(got) || got.status == OUTCOME_FULL;
-    if (outcome_is(got, 1))
-        step_of(o, JOB_EV_PUBLISHED);
-    else if (outcome_is(got, 0))
-        step_of(o, JOB_EV_DEPOSED);
-    else if (got.status == OUTCOME_UNKNOWN)
-        step_of(o, JOB_EV_PUBLISH_LOST);
+    struct owned_job *o = ctx;
+    bool transient = reply_is_retryable(got) || got.status == REPLY_STATUS_OOM;
+    if (reply_is_integer(got, 1))
+        step_event(o, JOB_EV_PUBLISHED);
+    else if (reply_is_integer(got, 0))
+        step_event(o, JOB_EV_DEPOSED);
+    else if (got.status == REPLY_STATUS_UNKNOWN)
+        step_event(o, JOB_EV_PUBLISH_UNKNOWN);
     else
-        publish_failed(o, got.bytes, passing);
+        publish_failed(o, got.bytes, transient);
 }
 
 struct publication {
@@ -195,13 +195,13 @@ static void publication_add(struct publication *p, struct bytes s)
 }
 
 /* Keys and values as strings into `texts`, blobs. Returns how many. */
-static uint32_t put_keys(const struct owned *o, struct bytes pairs, struct buf *texts)
+static uint32_t put_keys(const struct owned_job *o, struct bytes pairs, struct buf *texts)
 {
     struct reader r = reader_of(pairs);
     struct gather_pair pair;
     char number[40];
     uint32_t count = 0;
-    while (reader_left(&r) && gather_next(&r, &pair)) {
+    while (reader_remaining(&r) && gather_next(&r, &pair)) {
         if (pair.note) continue;
         buf_varint(texts, o->spec.prefix.size + pair.key.size);
         buf_append_bytes(texts, o->spec.prefix);
@@ -212,16 +212,16 @@ static uint32_t put_keys(const struct owned *o, struct bytes pairs, struct buf *
     return count;
 }
 
-static void send_publication(struct owned *o, struct bytes texts)
+static void send_publication(struct owned_job *o, struct bytes texts)
 {
     struct publication p = {0};
     struct reader r = reader_of(texts);
     buf_u64(&p.numbers, o->id);
-    buf_u64(&p.numbers, o->machine.epoch);
-    buf_u64(&p.numbers, o->machine.revision);
+    buf_u64(&p.numbers, o->state.epoch);
+    buf_u64(&p.numbers, o->state.revision);
     for (int i = 0; i < 3; i++) publication_add(&p, bytes_of(p.numbers.data + 8 * i, 8));
     publication_add(&p, buf_bytes(&o->record));
-    while (reader_left(&r)) publication_add(&p, reader_blob(&r));
+    while (reader_remaining(&r)) publication_add(&p, reader_blob(&r));
     jobs_publish(o->node, &(struct cmd_args){p.v, p.count}, published, o);
     buf_deinit(&p.numbers);
     mem_free(p.v);
@@ -229,11 +229,11 @@ static void send_publication(struct owned *o, struct bytes texts)
 
 static void gathered(void *ctx, struct buf *pairs, const char *error)
 {
-    struct owned *o = ctx;
+    struct owned_job *o = ctx;
     struct buf texts = {0};
     o->gather = NULL;
     if (error) {
-        publish_failed(o, bytes_str(error), !bytes_begins(bytes_str(error), "ERR"));
+        publish_failed(o, bytes_str(error), !bytes_starts_with(bytes_str(error), "ERR"));
         return;
     }
     if (put_keys(o, buf_bytes(pairs), &texts) > JOB_PUBLISH_KEYS)
@@ -246,9 +246,9 @@ static void gathered(void *ctx, struct buf *pairs, const char *error)
     buf_deinit(&texts);
 }
 
-static void publish(struct owned *o)
+static void publish(struct owned_job *o)
 {
-    const struct job *j = &o->machine;
+    const struct job *j = &o->state;
     if (!o->spec.into) {
         send_publication(o, (struct bytes){0});
         return;
@@ -262,37 +262,37 @@ static void publish(struct owned *o)
 
 /* ---- the end ---- */
 
-static void cleaned(void *ctx, struct outcome got)
+static void cleaned(void *ctx, struct parsed_reply got)
 {
-    struct owned *o = ctx;
-    if (owned_forgotten(o, got)) return;
-    if (outcome_is(got, 0)) {
-        step_of(o, JOB_EV_DEPOSED);
-    } else if (!outcome_is(got, 1)) {
-        step_of(o, JOB_EV_DROP_FAILED);
+    struct owned_job *o = ctx;
+    if (owned_end_if_deleted(o, got)) return;
+    if (reply_is_integer(got, 0)) {
+        step_event(o, JOB_EV_DEPOSED);
+    } else if (!reply_is_integer(got, 1)) {
+        step_event(o, JOB_EV_DROP_FAILED);
     } else {
-        if (o->machine.snapshot && !o->spec.snapshot) jobs_drop_cut(o->node, o->machine.snapshot);
-        step_of(o, JOB_EV_DROPPED);
+        if (o->state.snapshot && !o->spec.snapshot) jobs_drop_snapshot(o->node, o->state.snapshot);
+        step_event(o, JOB_EV_DROPPED);
     }
 }
 
-static void drop(struct owned *o)
+static void drop(struct owned_job *o)
 {
-    tell_all(o, JOB_MSG_DROP);
-    jobs_ask_numbers(o->node, "synod|job", "CLEAN", (uint64_t[]){o->id, o->machine.epoch}, 2,
+    broadcast(o, JOB_MSG_DROP);
+    jobs_call_numbers(o->node, "synod|job", "CLEAN", (uint64_t[]){o->id, o->state.epoch}, 2,
                      (struct bytes){0}, cleaned, o);
 }
 
-void owned_carry(struct owned *o, const struct job_effect *fx)
+void owned_execute_effect(struct owned_job *o, const struct job_effect *fx)
 {
     switch ((enum job_effect_type)fx->type) {
     case JOB_FX_FENCE: owned_fence(o); break;
-    case JOB_FX_CUT: make_cut(o); break;
+    case JOB_FX_SNAPSHOT: create_snapshot(o); break;
     case JOB_FX_START: owned_start(o, fx->task, fx->attempt.number, fx->node); break;
     case JOB_FX_KILL: kill_run(o, fx); break;
     case JOB_FX_WRITE: write_record(o, fx); break;
     case JOB_FX_PUBLISH: publish(o); break;
     case JOB_FX_DROP: drop(o); break;
-    case JOB_FX_OVER: o->over = true; break;
+    case JOB_FX_FINISHED: o->finished = true; break;
     }
 }

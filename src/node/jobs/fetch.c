@@ -10,7 +10,7 @@ static uint32_t partition_of(const struct task_attempt *a)
     return a->task - a->maps;
 }
 
-static void ask(struct task_attempt *a, struct fetch *f)
+static void request_piece(struct task_attempt *a, struct fetch *f)
 {
     struct job_msg m = {.type = JOB_MSG_FETCH,
                         .job = a->id,
@@ -19,8 +19,8 @@ static void ask(struct task_attempt *a, struct fetch *f)
                         .number = f->input.attempt.number,
                         .partition = partition_of(a),
                         .offset = f->offset};
-    f->asked = true;
-    f->asked_at = a->node->now;
+    f->in_flight = true;
+    f->sent_at = a->node->now;
     (void)job_send(a->node, f->input.node, &m);
 }
 
@@ -36,16 +36,16 @@ static void open_next(struct task_attempt *a, struct fetch *f)
 {
     struct node *n = a->node;
     uint32_t map = (a->next_map++ + partition_of(a)) % a->maps;
-    *f = (struct fetch){.open = true, .map = map, .heard_at = n->now};
+    *f = (struct fetch){.open = true, .map = map, .last_message_at = n->now};
     f->input = job_input_get(buf_bytes(&a->inputs), map);
     if (f->input.node != n->identity.node) {
-        ask(a, f);
+        request_piece(a, f);
         return;
     }
     struct task_attempt *from =
         attempt_find(n, a->id, f->input.attempt.epoch, map, f->input.attempt.number);
     if (from && from->output && from->state == TASK_ENDED)
-        f->local = job_output_use(from->output);
+        f->local = job_output_retain(from->output);
     else
         lost(a, f);
 }
@@ -66,25 +66,25 @@ void fetch_free(struct task_attempt *a)
 /* Gives the next step what came, and asks for what follows it. */
 static void take(struct task_attempt *a, struct fetch *f)
 {
-    if (!f->came) return;
+    if (!f->has_arrived) return;
     buf_append_bytes(&f->taken, buf_bytes(&f->arrived));
     f->offset += f->arrived.size;
-    f->whole = f->last;
+    f->complete = f->last;
     buf_clear(&f->arrived);
-    f->came = false;
-    if (!f->last) ask(a, f);
+    f->has_arrived = false;
+    if (!f->last) request_piece(a, f);
 }
 
-void fetch_go_on(struct task_attempt *a)
+void fetch_advance(struct task_attempt *a)
 {
     ASSERT(!a->working);
     bool open = false;
-    for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNS; i++) {
+    for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNNING; i++) {
         struct fetch *f = &a->fetch[i];
         if (f->fed) close_one(f);
         if (!f->open && a->next_map < a->maps) open_next(a, f);
         if (f->open) take(a, f);
-        a->more |= f->open && (f->local || f->whole || f->taken.size > f->left);
+        a->more |= f->open && (f->local || f->complete || f->taken.size > f->partial_bytes);
         open |= f->open;
     }
     a->no_more_maps = !open && a->next_map == a->maps;
@@ -95,19 +95,19 @@ void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg 
     for (int i = 0; i < TASK_FETCHES; i++) {
         struct fetch *f = &a->fetch[i];
         const struct job_attempt *winner = &f->input.attempt;
-        bool same = f->open && f->asked && f->input.node == from && f->map == m->task &&
+        bool same = f->open && f->in_flight && f->input.node == from && f->map == m->task &&
                     winner->epoch == m->epoch && winner->number == m->number &&
                     partition_of(a) == m->partition &&
                     (f->offset == m->offset || MUTANT(MUTANT_JOB_PIECE_TWICE));
         if (!same) continue;
         bool gone = m->status == JOB_PIECE_LOST;
-        if (gone && !MUTANT(MUTANT_JOB_LOST_IS_END)) {
+        if (gone && !MUTANT(MUTANT_JOB_LOST_OUTPUT_AS_EMPTY)) {
             lost(a, f);
             return;
         }
-        f->asked = false;
-        f->heard_at = a->node->now;
-        f->came = true;
+        f->in_flight = false;
+        f->last_message_at = a->node->now;
+        f->has_arrived = true;
         f->last = m->status == JOB_PIECE_END || gone;
         buf_append_bytes(&f->arrived, m->piece);
         attempt_next(a);
@@ -115,16 +115,16 @@ void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg 
     }
 }
 
-void fetch_look(struct task_attempt *a)
+void fetch_tick(struct task_attempt *a)
 {
     uint64_t now = a->node->now;
-    for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNS; i++) {
+    for (int i = 0; i < TASK_FETCHES && !a->ending && a->state == TASK_RUNNING; i++) {
         struct fetch *f = &a->fetch[i];
-        if (!f->open || !f->asked || now - f->asked_at < TASK_FETCH_AGAIN) continue;
-        if (!ring_node_heard(a->node, f->input.node))
+        if (!f->open || !f->in_flight || now - f->sent_at < TASK_FETCH_RETRY) continue;
+        if (!node_is_reachable(a->node, f->input.node))
             lost(a, f); /* its node is gone: the map runs again elsewhere */
-        else if (now - f->heard_at < TASK_FETCH_MAX)
-            ask(a, f);
+        else if (now - f->last_message_at < TASK_FETCH_TIMEOUT)
+            request_piece(a, f);
         else
             attempt_fail(a, JOB_REPORT_FAILED,
                          "cannot reach node %u, which has the output of map %u", f->input.node,

@@ -20,7 +20,7 @@ void node_jobs(struct node *n, struct node_jobs *out)
     if (!n->group_count || !n->group[0]->shard || n->identity.witness) return;
     keys_kind(&lo, 0, KEYS_JOB);
     keys_kind(&hi, 0, KEYS_JOB + 1);
-    (void)space_range_applied(n->group[0]->shard->space, buf_bytes(&lo), buf_bytes(&hi), true,
+    (void)layers_range_applied(n->group[0]->shard->layers, buf_bytes(&lo), buf_bytes(&hi), true,
                               count_row, &out->rows);
     buf_deinit(&lo), buf_deinit(&hi);
 }

@@ -28,14 +28,14 @@ enum job_msg_type {
     JOB_MSG_FENCE,     /* owner to node: the job lives, and this is its epoch: attempts of lower
                           ones end. Again every few seconds */
     JOB_MSG_DROP,      /* owner to node: the job is over, forget all of it */
-    JOB_MSG_KNOWN,     /* owner to node: the last REPORT of this attempt need not come again */
+    JOB_MSG_ACK,     /* owner to node: the last REPORT of this attempt need not come again */
     JOB_MSG_REPORT,    /* node to owner: how far the attempt is, or how it ended */
     JOB_MSG_FETCH,     /* reduce's node to a map's: a piece of that output, please */
     JOB_MSG_PIECE,     /* the piece */
 };
 
 enum job_report_status {
-    JOB_REPORT_RUNS,   /* records, bytes so far. Once a second */
+    JOB_REPORT_RUNNING,   /* records, bytes so far. Once a second */
     JOB_REPORT_DONE,   /* records, bytes; its output is whole: here (maps), or staged (reduces) */
     JOB_REPORT_FAILED, /* text */
     JOB_REPORT_UNFIT,  /* text: this node lacks the snapshot or the range */
@@ -81,7 +81,7 @@ struct job_input { /* where a map's output is */
     uint16_t node;
     struct job_attempt attempt;
 };
-#define JOB_INPUT 14 /* node:2 epoch:8 number:4 */
+#define JOB_INPUT_BYTES 14 /* node:2 epoch:8 number:4 */
 void job_input_put(struct buf *out, const struct job_input *in);
 struct job_input job_input_get(struct bytes inputs, uint32_t map);
 
@@ -104,7 +104,7 @@ void tasks_init(struct node *n);
 void tasks_free(struct node *n); /* the node ends: kills workers, waits for nothing else */
 /* START, KILL, FENCE, DROP, KNOWN, FETCH and PIECE, from a node (perhaps this one). `m` borrows. */
 void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m);
-void tasks_look(
+void tasks_tick(
     struct node *n); /* about 20 times a second: reports, repeated fetches, forgetting */
 uint32_t tasks_slots(const struct node *n); /* attempts that this node runs at once; 0: none */
 /* For INFO and status: attempts that run or wait, bytes of outputs that are kept. */
@@ -119,11 +119,11 @@ struct tasks_load tasks_load(const struct node *n);
 void jobs_init(struct node *n);
 void jobs_free(struct node *n);
 void jobs_on_report(struct node *n, uint16_t from, const struct job_msg *m);
-void jobs_look(struct node *n);
+void jobs_tick(struct node *n);
 
 /* Handles what this node said to itself. True: there is more, for another turn. */
-bool jobs_turn(struct node *n);
+bool jobs_end_iteration(struct node *n);
 /* A command about jobs was evaluated at group 0, led here: there may be something new. */
-void jobs_written(struct node *n);
+void jobs_mark_changed(struct node *n);
 
 #endif

@@ -46,7 +46,7 @@ static void sending_free(struct sending_output *s)
 static void piece_read(void *ctx)
 {
     struct sending_output *s = ctx;
-    node_begin(s->node);
+    node_begin_event(s->node);
     if (s->good) s->m.piece = buf_bytes(&s->piece);
     (void)job_send(s->node, s->to, &s->m);
     sending_free(s);
@@ -58,7 +58,7 @@ static void send_piece(struct node *n, uint16_t to, struct job_output *o, const 
     if (t->send_count >= TASK_SENDS_MAX) return; /* it will ask again */
     struct sending_output *s = mem_zalloc(sizeof *s);
     *s =
-        (struct sending_output){.node = n, .output = job_output_use(o), .to = to, .m = piece_of(m)};
+        (struct sending_output){.node = n, .output = job_output_retain(o), .to = to, .m = piece_of(m)};
     list_push(&t->sends, &s->link);
     t->send_count++;
     if (job_output_in_memory(o)) {
@@ -74,7 +74,7 @@ void output_on_fetch(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct task_attempt *a = attempt_find(n, m->job, m->epoch, m->task, m->number);
     if (a && a->state < TASK_ENDED) return; /* nobody can have named it yet */
-    if (a && a->output && !attempt_reduces(a) && m->partition < a->reduces) {
+    if (a && a->output && !attempt_is_reduce(a) && m->partition < a->reduces) {
         send_piece(n, from, a->output, m);
         return;
     }

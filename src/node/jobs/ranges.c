@@ -5,67 +5,67 @@
 #include "node/jobs/internal.h"
 #include "node/coordinator/snapshot_read.h"
 
-#define RANGES_WANTED 64 /* about so many tasks; one a group at least */
+#define RANGES_TARGET 64 /* about so many tasks; one a group at least */
 
-static void range_add(struct owned *o, uint32_t group, uint16_t lo, uint16_t hi)
+static void range_add(struct owned_job *o, uint32_t group, uint16_t lo, uint16_t hi)
 {
     if ((o->ranges & (o->ranges - 1)) == 0)
         o->range = mem_realloc(o->range, (2 * (size_t)o->ranges + 1) * sizeof *o->range);
     o->range[o->ranges++] = (struct job_range){group, lo, hi};
 }
 
-static void divide(struct owned *o, const struct cut_snapshot *s)
+static void divide(struct owned_job *o, const struct db_snapshot_meta *s)
 {
     o->ranges = 0;
     for (uint32_t i = 0; i < s->parts; i++) {
-        struct cut_snapshot_part p = cut_part_get(s, i);
-        uint32_t pieces = snapshot_pieces(&p, RANGES_WANTED);
+        struct db_snapshot_meta_part p = db_snapshot_part_get(s, i);
+        uint32_t pieces = snapshot_range_count(&p, RANGES_TARGET);
         for (uint32_t k = 0; k < pieces; k++) {
             uint16_t lo, hi;
             snapshot_range(&p, pieces, k, &lo, &hi);
-            if (MUTANT(MUTANT_JOB_RANGES_OVERLAP) && o->machine.maps && k)
+            if (MUTANT(MUTANT_JOB_RANGES_OVERLAP) && o->state.maps && k)
                 lo = (uint16_t)(lo - (hi - lo) / 2);
             range_add(o, p.group, lo, hi);
         }
     }
 }
 
-static void row_came(void *ctx, struct outcome got)
+static void on_snapshot_row(void *ctx, struct parsed_reply got)
 {
-    struct owned *o = ctx;
-    struct cut_snapshot s;
-    if (got.type == OUTCOME_STRING && cut_snapshot_get(got.bytes, &s)) {
+    struct owned_job *o = ctx;
+    struct db_snapshot_meta s;
+    if (got.type == REPLY_TYPE_STRING && db_snapshot_meta_get(got.bytes, &s)) {
         divide(o, &s);
-        o->ranged(o, (int32_t)o->ranges);
+        o->on_ranges(o, (int32_t)o->ranges);
     } else {
-        o->ranged(o, got.type == OUTCOME_NIL ? RANGES_GONE : RANGES_UNKNOWN);
+        o->on_ranges(o, got.type == REPLY_TYPE_NIL ? RANGES_NO_SNAPSHOT : RANGES_UNKNOWN);
     }
 }
 
-void ranges_ask(struct owned *o, uint64_t snapshot, void (*done)(struct owned *o, int32_t count))
+void ranges_load(struct owned_job *o, uint64_t snapshot, void (*done)(struct owned_job *o, int32_t count))
 {
-    o->ranged = done;
-    jobs_ask_numbers(o->node, "synod|snapshot-read", "GET", &snapshot, 1, (struct bytes){0},
-                     row_came, o);
+    o->on_ranges = done;
+    jobs_call_numbers(o->node, "synod|snapshot-read", "GET", &snapshot, 1, (struct bytes){0},
+                     on_snapshot_row, o);
 }
 
 /* Of a group whose members are not known here: anybody might be one. */
 static uint32_t all_nodes(const struct node *n, uint16_t *node)
 {
     uint32_t count = 0;
-    for (uint16_t id = 1; id <= n->node_max && count < JOB_HOLDERS_MAX; id++)
-        if (ring_shows(n, id)) node[count++] = id;
+    for (uint16_t id = 1; id <= n->node_id_max && count < JOB_HOLDERS_MAX; id++)
+        if (node_is_member(n, id)) node[count++] = id;
     return count;
 }
 
-void ranges_hold(struct owned *o)
+void ranges_set_holders(struct owned_job *o)
 {
-    for (uint32_t i = 0; i < o->ranges && i < o->machine.maps; i++) {
+    for (uint32_t i = 0; i < o->ranges && i < o->state.maps; i++) {
         uint16_t node[PAXOS_MEMBERS_MAX];
         uint32_t holder[PAXOS_MEMBERS_MAX];
-        uint32_t count = snapshot_holders(o->node, o->range[i].group, node);
+        uint32_t count = snapshot_replica_nodes(o->node, o->range[i].group, node);
         if (!count) count = all_nodes(o->node, node);
         for (uint32_t k = 0; k < count; k++) holder[k] = node[k];
-        job_hold(&o->machine, i, holder, count);
+        job_set_holders(&o->state, i, holder, count);
     }
 }

@@ -6,17 +6,17 @@
 
 /* ---- questions ---- */
 
-struct errand {
+struct meta_call {
     struct list link; /* jobs->errands */
     struct node *node;
-    call_done *done; /* NULL: nobody waits any more */
+    router_done_fn *done; /* NULL: nobody waits any more */
     void *ctx;
 };
 
-static void answered(void *ctx, struct outcome got)
+static void on_meta_reply(void *ctx, struct parsed_reply got)
 {
-    struct errand *e = ctx;
-    call_done *done = e->done;
+    struct meta_call *e = ctx;
+    router_done_fn *done = e->done;
     void *to = e->ctx;
     bool dead = e->node->dead;
     list_remove(&e->link);
@@ -24,26 +24,26 @@ static void answered(void *ctx, struct outcome got)
     if (done && !dead) done(to, got);
 }
 
-static struct errand *errand(struct node *n, call_done *done, void *ctx)
+static struct meta_call *meta_call_new(struct node *n, router_done_fn *done, void *ctx)
 {
-    struct errand *e = mem_zalloc(sizeof *e);
+    struct meta_call *e = mem_zalloc(sizeof *e);
     e->node = n;
     e->done = done;
     e->ctx = ctx;
-    list_push(&n->jobs->errands, &e->link);
+    list_push(&n->jobs->meta_calls, &e->link);
     return e;
 }
 
-void jobs_ask(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
-              call_done *done, void *ctx)
+void jobs_call(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
+              router_done_fn *done, void *ctx)
 {
-    call_ask(n, 0, name, arg, count, answered, errand(n, done, ctx));
+    router_send_args(n, 0, name, arg, count, on_meta_reply, meta_call_new(n, done, ctx));
 }
 
 #define NUMBERS_MAX 6
 
-void jobs_ask_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
-                      uint32_t numbers, struct bytes last, call_done *done, void *ctx)
+void jobs_call_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
+                      uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx)
 {
     struct bytes arg[NUMBERS_MAX + 2] = {bytes_str(word)};
     struct buf text = {0};
@@ -51,32 +51,32 @@ void jobs_ask_numbers(struct node *n, const char *name, const char *word, const 
     for (uint32_t i = 0; i < numbers; i++) buf_u64(&text, number[i]);
     for (uint32_t i = 0; i < numbers; i++) arg[count++] = bytes_of(text.data + (size_t)8 * i, 8);
     if (last.data) arg[count++] = last;
-    jobs_ask(n, name, arg, count, done, ctx);
+    jobs_call(n, name, arg, count, done, ctx);
     buf_deinit(&text);
 }
 
-struct request *jobs_request(struct node *n, const char *name, call_done *done, void *ctx)
+struct request *jobs_request(struct node *n, const char *name, router_done_fn *done, void *ctx)
 {
-    return call_own(n, &(struct call){name, .done = answered, .ctx = errand(n, done, ctx)});
+    return router_new_local(n, &(struct router_command){name, .done = on_meta_reply, .ctx = meta_call_new(n, done, ctx)});
 }
 
-void jobs_publish(struct node *n, const struct cmd_args *a, call_done *done, void *ctx)
+void jobs_publish(struct node *n, const struct cmd_args *a, router_done_fn *done, void *ctx)
 {
-    txn_run(n, &(struct call){"synod|job-publish", a->v, a->count, answered, errand(n, done, ctx)});
+    txn_run(n, &(struct router_command){"synod|job-publish", a->v, a->count, on_meta_reply, meta_call_new(n, done, ctx)});
 }
 
-void jobs_forget(struct node *n, const void *ctx)
+void jobs_cancel_calls(struct node *n, const void *ctx)
 {
-    for (struct list *l = n->jobs->errands.next; l != &n->jobs->errands; l = l->next) {
-        struct errand *e = LIST_OF(l, struct errand, link);
+    for (struct list *l = n->jobs->meta_calls.next; l != &n->jobs->meta_calls; l = l->next) {
+        struct meta_call *e = LIST_OF(l, struct meta_call, link);
         if (e->ctx == ctx) e->done = NULL;
     }
 }
 
-void jobs_errands_free(struct node *n)
+void jobs_meta_calls_free(struct node *n)
 {
     struct list *l;
-    while ((l = list_pop(&n->jobs->errands))) mem_free(LIST_OF(l, struct errand, link));
+    while ((l = list_pop(&n->jobs->meta_calls))) mem_free(LIST_OF(l, struct meta_call, link));
 }
 
 /* ---- gathering ---- */
@@ -95,7 +95,7 @@ struct gather {
 
 void gather_cancel(struct gather *g)
 {
-    jobs_forget(g->node, g);
+    jobs_cancel_calls(g->node, g);
     buf_deinit(&g->pairs);
     mem_free(g->winner);
     mem_free(g);
@@ -112,24 +112,24 @@ static void gather_end(struct gather *g, const char *error)
     buf_deinit(&pairs);
 }
 
-static void piece_came(void *ctx, struct outcome got);
+static void on_piece(void *ctx, struct parsed_reply got);
 
-static void gather_ask(struct gather *g)
+static void gather_request_piece(struct gather *g)
 {
     const struct gather_winner *w = &g->winner[g->at];
-    jobs_ask_numbers(g->node, "synod|job-read", "STAGED",
+    jobs_call_numbers(g->node, "synod|job-read", "STAGED",
                      (uint64_t[]){g->job, w->task, w->attempt.epoch, w->attempt.number, g->piece},
-                     5, (struct bytes){0}, piece_came, g);
+                     5, (struct bytes){0}, on_piece, g);
 }
 
-static void piece_came(void *ctx, struct outcome got)
+static void on_piece(void *ctx, struct parsed_reply got)
 {
     struct gather *g = ctx;
-    if (got.type == OUTCOME_STRING && !budget_left(g->node)) return gather_end(g, TEXT_MEMORY);
-    if (got.type == OUTCOME_STRING) {
+    if (got.type == REPLY_TYPE_STRING && !budget_available(g->node)) return gather_end(g, ERR_MEMORY_BUDGET);
+    if (got.type == REPLY_TYPE_STRING) {
         buf_append_bytes(&g->pairs, got.bytes);
         g->piece++;
-    } else if (got.type == OUTCOME_NIL) {
+    } else if (got.type == REPLY_TYPE_NIL) {
         g->at++;
         g->piece = 0;
     } else {
@@ -142,7 +142,7 @@ static void piece_came(void *ctx, struct outcome got)
     else if (g->at == g->count)
         gather_end(g, NULL);
     else
-        gather_ask(g);
+        gather_request_piece(g);
 }
 
 struct gather *gather_begin(struct node *n, uint64_t job, const struct gather_winner *winner,
@@ -156,7 +156,7 @@ struct gather *gather_begin(struct node *n, uint64_t job, const struct gather_wi
                          .bytes_max = bytes_max,
                          .done = done,
                          .ctx = ctx};
-    gather_ask(g);
+    gather_request_piece(g);
     return g;
 }
 

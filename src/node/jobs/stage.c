@@ -11,13 +11,13 @@ struct staging { /* one that is asked for; the attempt may be gone when the answ
     uint32_t task, number, piece;
 };
 
-static void answered(struct task_attempt *a, struct outcome got)
+static void handle_stage_reply(struct task_attempt *a, struct parsed_reply got)
 {
-    a->asking = false;
-    if (got.type != OUTCOME_NUMBER) {
-        a->retry_at = a->node->now + TASK_AGAIN;
+    a->stage_in_flight = false;
+    if (got.type != REPLY_TYPE_INTEGER) {
+        a->retry_at = a->node->now + TASK_RETRY_DELAY;
     } else if (!got.number) {
-        attempt_forget(a);
+        attempt_make_tombstone(a);
     } else {
         a->piece++;
         a->staged += a->pairs.size;
@@ -27,13 +27,13 @@ static void answered(struct task_attempt *a, struct outcome got)
     }
 }
 
-static void staged(void *ctx, struct outcome got)
+static void on_stage_reply(void *ctx, struct parsed_reply got)
 {
     struct staging s = *(struct staging *)ctx;
     mem_free(ctx);
     if (s.node->dead) return;
     struct task_attempt *a = attempt_find(s.node, s.job, s.epoch, s.task, s.number);
-    if (a && a->state == TASK_STAGES && a->asking && a->piece == s.piece) answered(a, got);
+    if (a && a->state == TASK_STAGING && a->stage_in_flight && a->piece == s.piece) handle_stage_reply(a, got);
 }
 
 static struct bytes number(struct buf *out, uint64_t v)
@@ -44,27 +44,27 @@ static struct bytes number(struct buf *out, uint64_t v)
 
 void stage_next(struct task_attempt *a)
 {
-    uint8_t room[5 * 8];
-    struct buf numbers = {.data = room, .capacity = sizeof room};
+    uint8_t storage[5 * 8];
+    struct buf numbers = {.data = storage, .capacity = sizeof storage};
     if (!a->pairs.size) {
         attempt_end(a, JOB_REPORT_DONE);
         return;
     }
     struct staging *s = mem_alloc(sizeof *s);
     *s = (struct staging){a->node, a->id, a->epoch, a->task, a->number, a->piece};
-    struct bytes word[] = {BYTES("STAGE"),
+    struct bytes arg[] = {BYTES("STAGE"),
                            number(&numbers, a->id),
                            number(&numbers, a->task),
                            number(&numbers, a->epoch),
                            number(&numbers, a->number),
                            number(&numbers, a->piece),
                            buf_bytes(&a->pairs)};
-    a->asking = true;
+    a->stage_in_flight = true;
     a->retry_at = UINT64_MAX;
-    call_group(a->node, 0,
-               &(struct call){.name = "synod|job",
-                              .arg = word,
-                              .count = sizeof word / sizeof *word,
-                              .done = staged,
+    router_send(a->node, 0,
+               &(struct router_command){.name = "synod|job",
+                              .arg = arg,
+                              .count = sizeof arg / sizeof *arg,
+                              .done = on_stage_reply,
                               .ctx = s});
 }

@@ -40,7 +40,7 @@ struct task_attempt *attempt_find(struct node *n, uint64_t job, uint64_t epoch, 
 
 static uint8_t report_status(const struct task_attempt *a)
 {
-    return a->state == TASK_ENDED ? a->status : JOB_REPORT_RUNS;
+    return a->state == TASK_ENDED ? a->status : JOB_REPORT_RUNNING;
 }
 
 static void report(struct task_attempt *a)
@@ -57,12 +57,12 @@ static void report(struct task_attempt *a)
                         .input = a->lost,
                         .winner = a->winner};
     if (a->text) m.text = bytes_str(a->text);
-    a->report_at = n->now + TASK_REPORT_EVERY;
+    a->report_at = n->now + TASK_REPORT_INTERVAL;
     (void)job_send(n, a->owner, &m);
 }
 
 /* START cannot be followed, and nothing is kept of it. */
-static void refuse(struct node *n, uint16_t to, const struct job_msg *start, const char *text)
+static void reject_start(struct node *n, uint16_t to, const struct job_msg *start, const char *text)
 {
     struct job_msg m = {.type = JOB_MSG_REPORT,
                         .job = start->job,
@@ -78,13 +78,13 @@ static void refuse(struct node *n, uint16_t to, const struct job_msg *start, con
 
 static bool has_slot(const struct task_attempt *a)
 {
-    return a->state == TASK_OPENS || a->state == TASK_RUNS || a->state == TASK_STAGES;
+    return a->state == TASK_OPENING || a->state == TASK_RUNNING || a->state == TASK_STAGING;
 }
 
 static void enter(struct task_attempt *a, enum task_state state)
 {
     struct tasks *t = a->node->tasks;
-    ASSERT(state > a->state || a->state == TASK_OPENS);
+    ASSERT(state > a->state || a->state == TASK_OPENING);
     t->running -= has_slot(a);
     a->state = (uint8_t)state;
     t->running += has_slot(a);
@@ -92,7 +92,7 @@ static void enter(struct task_attempt *a, enum task_state state)
 }
 
 /* What only one that computes needs; nobody works. */
-static void let_go_of_inputs(struct task_attempt *a)
+static void release_inputs(struct task_attempt *a)
 {
     if (a->stream) snapshot_close(a->stream);
     a->stream = NULL;
@@ -105,7 +105,7 @@ static void let_go_of_inputs(struct task_attempt *a)
     buf_deinit(&a->spec_bytes);
 }
 
-static void let_go_of_output(struct task_attempt *a)
+static void release_output(struct task_attempt *a)
 {
     job_output_release(a->output);
     a->output = NULL;
@@ -116,8 +116,8 @@ static void attempt_free(struct task_attempt *a)
     ASSERT(!a->engine || a->node->dead);
     task_engine_free(a->engine);
     a->engine = NULL;
-    let_go_of_inputs(a);
-    let_go_of_output(a);
+    release_inputs(a);
+    release_output(a);
     list_remove(&a->link);
     list_remove(&a->queue);
     mem_free(a->text);
@@ -134,28 +134,28 @@ static void free_when_idle(struct task_attempt *a)
         attempt_free(a);
 }
 
-static void count_known(struct task_attempt *a, int by)
+static void count_attempts(struct task_attempt *a, int by)
 {
-    a->node->tasks->known += (uint32_t)by;
+    a->node->tasks->attempt_count += (uint32_t)by;
 }
 
 /* Out of its job. */
-static void give_up(struct task_attempt *a)
+static void detach(struct task_attempt *a)
 {
     struct tasks *t = a->node->tasks;
-    if (a->state == TASK_OVER)
-        t->over_count--;
+    if (a->state == TASK_TOMBSTONE)
+        t->tombstone_count--;
     else
-        count_known(a, -1);
-    enter(a, TASK_GONE);
+        count_attempts(a, -1);
+    enter(a, TASK_DETACHED);
     a->job = NULL;
     list_remove(&a->link);
-    list_push(&t->gone, &a->link);
+    list_push(&t->detached, &a->link);
     free_when_idle(a);
 }
 
 /* A name, so that it is not begun again. */
-static void remember(struct task_job *j, struct node *n, uint64_t epoch, uint32_t task,
+static void add_tombstone(struct task_job *j, struct node *n, uint64_t epoch, uint32_t task,
                      uint32_t number)
 {
     struct tasks *t = n->tasks;
@@ -166,33 +166,33 @@ static void remember(struct task_job *j, struct node *n, uint64_t epoch, uint32_
                                .epoch = epoch,
                                .task = task,
                                .number = number,
-                               .state = TASK_OVER};
+                               .state = TASK_TOMBSTONE};
     list_push(&j->attempts, &a->link);
-    list_push(&t->over, &a->queue);
-    if (++t->over_count > TASK_ATTEMPTS_MAX)
-        give_up(LIST_OF(t->over.next, struct task_attempt, queue));
+    list_push(&t->tombstones, &a->queue);
+    if (++t->tombstone_count > TASK_ATTEMPTS_MAX)
+        detach(LIST_OF(t->tombstones.next, struct task_attempt, queue));
 }
 
-void attempt_forget(struct task_attempt *a)
+void attempt_make_tombstone(struct task_attempt *a)
 {
     struct task_job *j = a->job;
     uint64_t epoch = a->epoch;
     uint32_t task = a->task, number = a->number;
     struct node *n = a->node;
-    if (a->state == TASK_OVER) return;
-    give_up(a);
-    remember(j, n, epoch, task, number);
+    if (a->state == TASK_TOMBSTONE) return;
+    detach(a);
+    add_tombstone(j, n, epoch, task, number);
 }
 
 /* Nobody works for it any more, and it has ended. */
-static void settle(struct task_attempt *a)
+static void release_ended(struct task_attempt *a)
 {
     if (a->engine) { /* it is freed elsewhere, and it borrows */
         attempt_step(a, attempt_close);
         return;
     }
-    let_go_of_inputs(a);
-    if (a->status != JOB_REPORT_DONE || attempt_reduces(a)) let_go_of_output(a);
+    release_inputs(a);
+    if (a->status != JOB_REPORT_DONE || attempt_is_reduce(a)) release_output(a);
 }
 
 void attempt_end(struct task_attempt *a, uint8_t status)
@@ -202,7 +202,7 @@ void attempt_end(struct task_attempt *a, uint8_t status)
     if (a->working) return;
     enter(a, TASK_ENDED);
     report(a);
-    settle(a);
+    release_ended(a);
 }
 
 void attempt_fail(struct task_attempt *a, uint8_t status, const char *format, ...)
@@ -228,14 +228,14 @@ static void opened(void *ctx, struct snapshot_stream *s, const char *error)
     a->opening = false;
     a->stream = s;
     if (n->dead) return;
-    if (a->state == TASK_GONE) {
+    if (a->state == TASK_DETACHED) {
         free_when_idle(a);
     } else if (s) {
-        enter(a, TASK_RUNS);
+        enter(a, TASK_RUNNING);
         attempt_next(a);
     } else if (strncmp(error, "NOSNAPSHOT ", 11) == 0) {
         attempt_fail(a, JOB_REPORT_UNFIT, "%s", error + 11);
-    } else if (n->now - a->began_at > TASK_OPEN_MAX) {
+    } else if (n->now - a->began_at > TASK_OPEN_TIMEOUT) {
         attempt_fail(a, JOB_REPORT_FAILED, "the snapshot cannot be read: %s", error);
     } else {
         open_later(a);
@@ -244,7 +244,7 @@ static void opened(void *ctx, struct snapshot_stream *s, const char *error)
 
 static void open_later(struct task_attempt *a)
 {
-    a->retry_at = a->node->now + TASK_AGAIN;
+    a->retry_at = a->node->now + TASK_RETRY_DELAY;
 }
 
 static void open_now(struct task_attempt *a)
@@ -271,7 +271,7 @@ static size_t output_memory(const struct tasks *t)
 static void begin(struct task_attempt *a)
 {
     struct node *n = a->node;
-    bool reduces = attempt_reduces(a), reads = !reduces && a->slot_hi;
+    bool reduces = attempt_is_reduce(a), reads = !reduces && a->slot_hi;
     size_t kept = output_memory(n->tasks);
     a->output = job_output_new(
         &(struct job_output_options){.dir = n->config.job_dir,
@@ -279,7 +279,7 @@ static void begin(struct task_attempt *a)
                                      .memory_max = kept < TASK_MEMORY_MAX ? TASK_OUTPUT_MEMORY : 0,
                                      .bytes_max = a->spec.limits.spill});
     a->began_at = n->now;
-    enter(a, reads ? TASK_OPENS : TASK_RUNS);
+    enter(a, reads ? TASK_OPENING : TASK_RUNNING);
     if (reads)
         open_now(a);
     else
@@ -300,7 +300,7 @@ static struct task_attempt *next_waiting(struct node *n)
 {
     struct tasks *t = n->tasks;
     uint32_t slots = tasks_slots(n);
-    if (!slots || t->running >= slots + NODE_JOB_TURNS) return NULL;
+    if (!slots || t->running >= slots + NODE_JOB_EXTRA_SLOTS) return NULL;
     for (struct list *l = t->waiting.next; l != &t->waiting; l = l->next) {
         struct task_attempt *a = LIST_OF(l, struct task_attempt, queue);
         if (!job_runs(a->job)) return a;
@@ -318,7 +318,7 @@ static void fill_slots(struct node *n)
 
 static void step_failed(struct task_attempt *a)
 {
-    attempt_fail(a, JOB_REPORT_FAILED, "%s", a->why);
+    attempt_fail(a, JOB_REPORT_FAILED, "%s", a->error);
 }
 
 static void next_of_map(struct task_attempt *a)
@@ -333,12 +333,12 @@ static void next_of_reduce(struct task_attempt *a)
 {
     if (a->engine_state == TASK_ENGINE_DONE) {
         a->bytes = 0;
-        enter(a, TASK_STAGES);
+        enter(a, TASK_STAGING);
         attempt_step(a, attempt_read_staged);
         return;
     }
-    fetch_go_on(a);
-    if (a->state != TASK_RUNS) return; /* a map's output is lost */
+    fetch_advance(a);
+    if (a->state != TASK_RUNNING) return; /* a map's output is lost */
     if (!a->engine || a->more || a->no_more_maps) attempt_step(a, attempt_run_reduce);
 }
 
@@ -349,15 +349,15 @@ void attempt_next(struct task_attempt *a)
         attempt_end(a, a->status);
     else if (a->failed && has_slot(a))
         step_failed(a);
-    else if (a->state == TASK_RUNS && attempt_reduces(a))
+    else if (a->state == TASK_RUNNING && attempt_is_reduce(a))
         next_of_reduce(a);
-    else if (a->state == TASK_RUNS)
+    else if (a->state == TASK_RUNNING)
         next_of_map(a);
-    else if (a->state == TASK_STAGES && !a->asking)
+    else if (a->state == TASK_STAGING && !a->stage_in_flight)
         stage_next(a);
     else if (a->state == TASK_ENDED)
-        settle(a);
-    else if (a->state == TASK_GONE)
+        release_ended(a);
+    else if (a->state == TASK_DETACHED)
         free_when_idle(a);
 }
 
@@ -382,14 +382,14 @@ static void end_attempts(struct task_job *j, bool all)
     for (struct list *l = j->attempts.next; l != &j->attempts; l = next) {
         struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
         next = l->next;
-        bool stays = !attempt_reduces(a) && a->state == TASK_ENDED && a->status == JOB_REPORT_DONE;
-        if (all || (a->epoch < j->epoch && !stays)) give_up(a);
+        bool stays = !attempt_is_reduce(a) && a->state == TASK_ENDED && a->status == JOB_REPORT_DONE;
+        if (all || (a->epoch < j->epoch && !stays)) detach(a);
     }
 }
 
 /* The owner of this epoch speaks. False: it is not the last one that was heard of, or the job is
  * over. */
-static bool heard(struct node *n, struct task_job *j, uint16_t from, uint64_t epoch)
+static bool accept_epoch(struct node *n, struct task_job *j, uint16_t from, uint64_t epoch)
 {
     if (epoch < j->epoch || (j->dropped && epoch == j->epoch)) return false;
     if (epoch > j->epoch) {
@@ -398,16 +398,16 @@ static bool heard(struct node *n, struct task_job *j, uint16_t from, uint64_t ep
         end_attempts(j, false);
     }
     j->owner = from;
-    j->heard_at = n->now;
+    j->last_message_at = n->now;
     return true;
 }
 
-static bool is_sound(const struct job_msg *m, const struct job_spec *s)
+static bool start_is_valid(const struct job_msg *m, const struct job_spec *s)
 {
     bool map = m->task < m->maps;
     bool reads = map && m->slot_hi;
     if (m->reduces < 1 || m->reduces > JOB_PARTITIONS_MAX || !m->maps) return false;
-    if (m->inputs.size != (map ? 0 : (size_t)m->maps * JOB_INPUT)) return false;
+    if (m->inputs.size != (map ? 0 : (size_t)m->maps * JOB_INPUT_BYTES)) return false;
     if (map && (s->kind == JOB_KIND_TASKS) == reads) return false;
     return !reads || (m->slot_lo < m->slot_hi && m->slot_hi <= SLOT_COUNT);
 }
@@ -431,7 +431,7 @@ static struct task_attempt *attempt_new(struct node *n, struct task_job *j, cons
                                .inputs = buf_copy(m->inputs)};
     list_init(&a->queue);
     list_push(&j->attempts, &a->link);
-    count_known(a, 1);
+    count_attempts(a, 1);
     n->tasks->held_bytes += a->inputs.size + a->spec_bytes.size;
     return a;
 }
@@ -441,21 +441,21 @@ static void start(struct node *n, uint16_t from, const struct job_msg *m)
     struct tasks *t = n->tasks;
     struct task_job *j = job_of(n, m);
     struct job_spec spec;
-    if (j && !heard(n, j, from, m->epoch)) return;
+    if (j && !accept_epoch(n, j, from, m->epoch)) return;
     struct task_attempt *a = find_in(j, m->epoch, m->task, m->number);
     if (a) {
         a->owner = from;
-        if (a->state != TASK_OVER) report(a);
+        if (a->state != TASK_TOMBSTONE) report(a);
     } else if (!tasks_slots(n)) {
-        refuse(n, from, m, "this node runs no tasks of jobs");
-    } else if (n->log_full) {
-        refuse(n, from, m, "the disk of this node is nearly full");
-    } else if (!j || t->known >= TASK_ATTEMPTS_MAX || t->held_bytes > TASK_HELD_MAX) {
-        refuse(n, from, m, "this node has as many attempts of tasks as it can keep");
-    } else if (!job_spec_decode(m->spec, &spec) || !is_sound(m, &spec)) {
-        refuse(n, from, m, "the task came damaged, or from another version");
+        reject_start(n, from, m, "this node runs no tasks of jobs");
+    } else if (n->wal_full) {
+        reject_start(n, from, m, "the disk of this node is nearly full");
+    } else if (!j || t->attempt_count >= TASK_ATTEMPTS_MAX || t->held_bytes > TASK_HELD_MAX) {
+        reject_start(n, from, m, "this node has as many attempts of tasks as it can keep");
+    } else if (!job_spec_decode(m->spec, &spec) || !start_is_valid(m, &spec)) {
+        reject_start(n, from, m, "the task came damaged, or from another version");
     } else if (n->config.scripting_disabled && spec.kind != JOB_KIND_QUERY) {
-        refuse(n, from, m, "scripting is disabled on this node (--scripting no)");
+        reject_start(n, from, m, "scripting is disabled on this node (--scripting no)");
     } else {
         a = attempt_new(n, j, m);
         a->owner = from;
@@ -472,9 +472,9 @@ static void kill_one(struct node *n, const struct job_msg *m)
     struct task_job *j = job_find(n->tasks, m->job);
     struct task_attempt *a = find_in(j, m->epoch, m->task, m->number);
     if (a)
-        attempt_forget(a);
+        attempt_make_tombstone(a);
     else if (j && !j->dropped)
-        remember(j, n, m->epoch, m->task, m->number);
+        add_tombstone(j, n, m->epoch, m->task, m->number);
 }
 
 static void drop(struct node *n, const struct job_msg *m)
@@ -483,44 +483,44 @@ static void drop(struct node *n, const struct job_msg *m)
     if (!j || m->epoch < j->epoch) return;
     j->epoch = m->epoch;
     j->dropped = true;
-    j->heard_at = n->now;
+    j->last_message_at = n->now;
     end_attempts(j, true);
 }
 
-static void known(struct node *n, const struct job_msg *m)
+static void on_ack(struct node *n, const struct job_msg *m)
 {
     struct task_attempt *a = attempt_find(n, m->job, m->epoch, m->task, m->number);
     if (!a || a->state != TASK_ENDED) return;
-    a->known = true;
-    if (attempt_reduces(a) || a->status != JOB_REPORT_DONE) attempt_forget(a);
+    a->acked = true;
+    if (attempt_is_reduce(a) || a->status != JOB_REPORT_DONE) attempt_make_tombstone(a);
 }
 
-static void piece_came(struct node *n, uint16_t from, const struct job_msg *m)
+static void on_piece(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct task_job *j = job_find(n->tasks, m->job);
     struct list *next;
     for (struct list *l = j ? j->attempts.next : NULL; l && l != &j->attempts; l = next) {
         struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
         next = l->next;
-        if (a->state == TASK_RUNS && attempt_reduces(a)) fetch_on_piece(a, from, m);
+        if (a->state == TASK_RUNNING && attempt_is_reduce(a)) fetch_on_piece(a, from, m);
     }
 }
 
 void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m)
 {
     struct task_job *j;
-    if (!n->tasks || !n->taking_part) return;
+    if (!n->tasks || !n->active) return;
     switch (m->type) {
     case JOB_MSG_START: start(n, from, m); break;
     case JOB_MSG_KILL: kill_one(n, m); break;
     case JOB_MSG_FENCE:
         j = job_find(n->tasks, m->job);
-        if (j) (void)heard(n, j, from, m->epoch);
+        if (j) (void)accept_epoch(n, j, from, m->epoch);
         break;
     case JOB_MSG_DROP: drop(n, m); break;
-    case JOB_MSG_KNOWN: known(n, m); break;
+    case JOB_MSG_ACK: on_ack(n, m); break;
     case JOB_MSG_FETCH: output_on_fetch(n, from, m); break;
-    case JOB_MSG_PIECE: piece_came(n, from, m); break;
+    case JOB_MSG_PIECE: on_piece(n, from, m); break;
     }
     fill_slots(n);
 }
@@ -530,9 +530,9 @@ void tasks_on_message(struct node *n, uint16_t from, const struct job_msg *m)
 void tasks_init(struct node *n)
 {
     struct tasks *t = n->tasks = mem_zalloc(sizeof *t);
-    if (n->config.job_program) t->nursery = nursery_new(n->config.job_program);
-    t->undumper = undumper_new(t->nursery);
-    struct list *all[] = {&t->jobs, &t->waiting, &t->over, &t->gone, &t->sends};
+    if (n->config.job_program) t->fork_server = fork_server_new(n->config.job_program);
+    t->restore_worker = restore_worker_new(t->fork_server);
+    struct list *all[] = {&t->jobs, &t->waiting, &t->tombstones, &t->detached, &t->sends};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
 }
 
@@ -551,32 +551,32 @@ void tasks_free(struct node *n)
         free_all(&j->attempts);
         mem_free(j);
     }
-    free_all(&t->gone);
+    free_all(&t->detached);
     outputs_free(n);
-    undumper_free(t->undumper);
-    nursery_free(t->nursery);
+    restore_worker_free(t->restore_worker);
+    fork_server_free(t->fork_server);
     mem_free(t);
     n->tasks = NULL;
 }
 
-static void attempt_look(struct task_attempt *a)
+static void attempt_tick(struct task_attempt *a)
 {
     struct node *n = a->node;
-    if (a->state == TASK_OPENS && !a->opening && n->now >= a->retry_at) open_now(a);
-    if (a->state == TASK_RUNS && attempt_reduces(a)) {
-        fetch_look(a);
-        if (!a->working && n->tasks->nursery) a->more = true; /* it may have said something */
+    if (a->state == TASK_OPENING && !a->opening && n->now >= a->retry_at) open_now(a);
+    if (a->state == TASK_RUNNING && attempt_is_reduce(a)) {
+        fetch_tick(a);
+        if (!a->working && n->tasks->fork_server) a->more = true; /* it may have said something */
     }
-    if (a->state == TASK_RUNS || (a->state == TASK_STAGES && n->now >= a->retry_at))
+    if (a->state == TASK_RUNNING || (a->state == TASK_STAGING && n->now >= a->retry_at))
         attempt_next(a);
-    bool tells = a->state < TASK_ENDED || (a->state == TASK_ENDED && !a->known);
-    if (tells && n->now >= a->report_at) report(a);
+    bool must_report = a->state < TASK_ENDED || (a->state == TASK_ENDED && !a->acked);
+    if (must_report && n->now >= a->report_at) report(a);
 }
 
-static void job_look(struct tasks *t, struct task_job *j, uint64_t now)
+static void job_tick(struct tasks *t, struct task_job *j, uint64_t now)
 {
     struct list *next;
-    if (now - j->heard_at > TASK_FORGET) {
+    if (now - j->last_message_at > TASK_JOB_TIMEOUT) {
         end_attempts(j, true);
         list_remove(&j->link);
         t->job_count--;
@@ -585,18 +585,18 @@ static void job_look(struct tasks *t, struct task_job *j, uint64_t now)
     }
     for (struct list *l = j->attempts.next; l != &j->attempts; l = next) {
         next = l->next;
-        attempt_look(LIST_OF(l, struct task_attempt, link));
+        attempt_tick(LIST_OF(l, struct task_attempt, link));
     }
 }
 
-void tasks_look(struct node *n)
+void tasks_tick(struct node *n)
 {
     struct list *next;
-    if (!n->taking_part) return;
+    if (!n->active) return;
     for (struct list *l = n->tasks->jobs.next; l != &n->tasks->jobs; l = next) {
         next = l->next;
-        node_look_at(n, 0);
-        job_look(n->tasks, LIST_OF(l, struct task_job, link), n->now);
+        node_schedule_tick(n, 0);
+        job_tick(n->tasks, LIST_OF(l, struct task_job, link), n->now);
     }
     fill_slots(n);
 }

@@ -22,13 +22,13 @@
 #define TASK_ATTEMPTS_MAX  4096 /* known here and not over; of those that are over as many names */
 #define TASK_JOBS_MAX      1024
 #define TASK_HELD_MAX      (256u << 20) /* of specs and lists of inputs */
-#define TASK_FORGET        (60000 * MS) /* a job that nobody speaks of: its owner does every 5 s */
-#define TASK_REPORT_EVERY  (1000 * MS)
-#define TASK_FETCH_AGAIN   (2000 * MS)
-#define TASK_FETCH_GONE    (4000 * MS)  /* ... from a node that nobody hears */
-#define TASK_FETCH_MAX     (20000 * MS) /* without a piece: that node cannot be reached */
-#define TASK_OPEN_MAX      (10000 * MS)
-#define TASK_AGAIN         (500 * MS)
+#define TASK_JOB_TIMEOUT        (60000 * MS) /* a job that nobody speaks of: its owner does every 5 s */
+#define TASK_REPORT_INTERVAL  (1000 * MS)
+#define TASK_FETCH_RETRY   (2000 * MS)
+#define TASK_FETCH_DEAD_TIMEOUT    (4000 * MS)  /* ... from a node that nobody hears */
+#define TASK_FETCH_TIMEOUT     (20000 * MS) /* without a piece: that node cannot be reached */
+#define TASK_OPEN_TIMEOUT      (10000 * MS)
+#define TASK_RETRY_DELAY         (500 * MS)
 #define TASK_FETCHES       3           /* of different maps at once */
 #define TASK_SENDS_MAX     64          /* answers to FETCH that wait for a file */
 #define TASK_OUTPUT_MEMORY (1u << 20)  /* of one output, before it goes to a file */
@@ -36,19 +36,19 @@
 
 enum task_state {
     TASK_WAITING,
-    TASK_OPENS,
-    TASK_RUNS,
-    TASK_STAGES,
+    TASK_OPENING,
+    TASK_RUNNING,
+    TASK_STAGING,
     TASK_ENDED, /* `status` says how */
-    TASK_OVER,  /* ... and the owner knows; or killed: only the name is left */
-    TASK_GONE   /* in no job any more: freed once nothing uses it */
+    TASK_TOMBSTONE,  /* ... and the owner knows; or killed: only the name is left */
+    TASK_DETACHED   /* in no job any more: freed once nothing uses it */
 };
 
 struct task_job {
     struct list link;    /* tasks->jobs */
     uint64_t job, epoch; /* the highest that was heard of */
     uint16_t owner;
-    uint64_t heard_at;
+    uint64_t last_message_at;
     bool dropped;
     struct list attempts;
 };
@@ -59,15 +59,15 @@ struct fetch {
     uint32_t map;
     struct job_input input;
     uint64_t offset; /* of the next piece, within the partition */
-    bool asked;      /* a piece is on its way */
-    uint64_t asked_at, heard_at;
+    bool in_flight;      /* a piece is on its way */
+    uint64_t sent_at, last_message_at;
     struct buf arrived; /* a piece that no step has taken yet */
-    bool came, last;    /* one has, perhaps an empty one; it is the last */
+    bool has_arrived, last;    /* one has, perhaps an empty one; it is the last */
     /* whoever works: */
     struct job_output *local; /* it is here */
     struct buf taken;         /* bytes that no engine has been fed yet */
-    size_t left;              /* of them, those that begin a pair whose end is not here yet */
-    bool whole;               /* with these, it is all */
+    size_t partial_bytes;              /* of them, those that begin a pair whose end is not here yet */
+    bool complete;               /* with these, it is all */
     bool fed;                 /* ... and the engine has it */
 };
 
@@ -83,7 +83,7 @@ struct task_attempt {
     uint16_t slot_lo, slot_hi;
     uint16_t owner; /* who is told */
     uint8_t state, status;
-    bool working, opening, known;
+    bool working, opening, acked;
     bool ending; /* with `status`, as soon as nobody works */
     struct buf spec_bytes, inputs;
     struct job_spec spec;
@@ -99,12 +99,12 @@ struct task_attempt {
     struct fetch fetch[TASK_FETCHES];
 
     uint32_t piece; /* of those that are staged, the next one */
-    bool asking;    /* it is on its way to group 0 */
+    bool stage_in_flight;    /* it is on its way to group 0 */
 
     /* whoever works: */
     struct task_engine *engine;
     struct snapshot_stream *stream;
-    uint64_t place;
+    uint64_t cursor;
     struct buf records_read;
     struct buf key; /* the last one that was looked at */
     uint64_t records_done, bytes_done;
@@ -115,18 +115,18 @@ struct task_attempt {
     bool more; /* a reduce: a step has something to do */
     enum task_engine_state engine_state;
     bool failed;
-    char why[TASK_ERROR_MAX];
+    char error[TASK_ERROR_MAX];
 };
 
 struct tasks {
-    struct list jobs, waiting, over, gone, sends;
+    struct list jobs, waiting, tombstones, detached, sends;
     size_t held_bytes; /* of specs and lists of inputs */
-    uint32_t job_count, known, over_count, running, send_count;
-    struct nursery *nursery;   /* of workers; NULL: users' Lua runs in this process */
-    struct undumper *undumper; /* that is born there, too: for RESTORE */
+    uint32_t job_count, attempt_count, tombstone_count, running, send_count;
+    struct fork_server *fork_server;   /* of workers; NULL: users' Lua runs in this process */
+    struct restore_worker *restore_worker; /* that is born there, too: for RESTORE */
 };
 
-static inline bool attempt_reduces(const struct task_attempt *a)
+static inline bool attempt_is_reduce(const struct task_attempt *a)
 {
     return a->task >= a->maps;
 }
@@ -138,7 +138,7 @@ void attempt_fail(struct task_attempt *a, uint8_t status, const char *format, ..
     __attribute__((format(printf, 3, 4)));
 /* It is reported, its slot is free. If somebody works: as soon as that is over. */
 void attempt_end(struct task_attempt *a, uint8_t status);
-void attempt_forget(struct task_attempt *a); /* only its name stays */
+void attempt_make_tombstone(struct task_attempt *a); /* only its name stays */
 void attempt_next(struct task_attempt *a);   /* a step is over, or something came: what is next? */
 
 /* compute.c. On the reactor: starts a step. */
@@ -150,12 +150,12 @@ void attempt_run_reduce(struct task_attempt *a);
 void attempt_read_staged(struct task_attempt *a);
 void attempt_close(struct task_attempt *a); /* it is given up: the engine goes */
 /* How many of these bytes are whole pairs: no more than max, but at least one. */
-size_t pairs_whole(struct bytes s, size_t max);
+size_t complete_pairs_size(struct bytes s, size_t max);
 
 /* fetch.c */
 /* Before a step: gives it what came, and asks for more. */
-void fetch_go_on(struct task_attempt *a);
-void fetch_look(struct task_attempt *a);
+void fetch_advance(struct task_attempt *a);
+void fetch_tick(struct task_attempt *a);
 void fetch_on_piece(struct task_attempt *a, uint16_t from, const struct job_msg *m);
 void fetch_free(struct task_attempt *a);
 

@@ -17,7 +17,7 @@ void job_input_put(struct buf *out, const struct job_input *in)
 
 struct job_input job_input_get(struct bytes inputs, uint32_t map)
 {
-    struct reader r = reader_of(bytes_of(inputs.data + (size_t)map * JOB_INPUT, JOB_INPUT));
+    struct reader r = reader_of(bytes_of(inputs.data + (size_t)map * JOB_INPUT_BYTES, JOB_INPUT_BYTES));
     struct job_input in = {.node = reader_u16(&r)};
     in.attempt.epoch = reader_u64(&r);
     in.attempt.number = reader_u32(&r);
@@ -73,8 +73,8 @@ void job_msg_put(struct buf *out, const struct job_msg *m)
 
 static struct bytes rest(struct reader *r, size_t max)
 {
-    if (reader_left(r) > max) r->bad = true;
-    return r->bad ? (struct bytes){0} : reader_take(r, reader_left(r));
+    if (reader_remaining(r) > max) r->bad = true;
+    return r->bad ? (struct bytes){0} : reader_take(r, reader_remaining(r));
 }
 
 static void get_start(struct reader *r, struct job_msg *m)
@@ -85,10 +85,10 @@ static void get_start(struct reader *r, struct job_msg *m)
     m->slot_lo = (uint16_t)reader_bounded(r, SLOT_COUNT);
     m->slot_hi = (uint16_t)reader_bounded(r, SLOT_COUNT);
     m->spec = reader_blob(r);
-    m->inputs = rest(r, (size_t)JOB_TASKS_MAX * JOB_INPUT);
+    m->inputs = rest(r, (size_t)JOB_TASKS_MAX * JOB_INPUT_BYTES);
     bool reduces = m->task >= m->maps;
     if (m->task >= m->maps + m->reduces || m->spec.size > JOB_SPEC_MAX ||
-        m->inputs.size != (reduces ? (size_t)m->maps * JOB_INPUT : 0) ||
+        m->inputs.size != (reduces ? (size_t)m->maps * JOB_INPUT_BYTES : 0) ||
         (m->slot_hi && m->slot_lo >= m->slot_hi))
         r->bad = true;
 }
@@ -130,10 +130,10 @@ bool job_msg_get(struct bytes payload, struct job_msg *m)
     case JOB_MSG_KILL:
     case JOB_MSG_FENCE:
     case JOB_MSG_DROP:
-    case JOB_MSG_KNOWN: break;
+    case JOB_MSG_ACK: break;
     default: return false;
     }
-    return !r.bad && reader_left(&r) == 0;
+    return !r.bad && reader_remaining(&r) == 0;
 }
 
 /* ---- their way ---- */
@@ -143,7 +143,7 @@ bool job_send(struct node *n, uint16_t to, const struct job_msg *m)
     if (to == n->identity.node) {
         buf_clear(&n->jobs->scratch);
         job_msg_put(&n->jobs->scratch, m);
-        buf_blob(&n->jobs->self, buf_bytes(&n->jobs->scratch));
+        buf_blob(&n->jobs->loopback, buf_bytes(&n->jobs->scratch));
         return true;
     }
     struct buf *out = peer_out_large(n, to);
@@ -171,14 +171,14 @@ void job_on_frame(struct peer *p, struct bytes payload)
 }
 
 /* What is said to oneself meanwhile is for the next turn. */
-bool jobs_turn(struct node *n)
+bool jobs_end_iteration(struct node *n)
 {
-    struct buf said = n->jobs->self;
-    if (n->jobs->look) jobs_read(n);
-    if (!said.size) return false;
-    struct reader r = reader_of(buf_bytes(&said));
-    n->jobs->self = (struct buf){0};
-    while (reader_left(&r) && !n->dead) receive(n, n->identity.node, reader_blob(&r));
-    buf_deinit(&said);
-    return n->jobs->self.size > 0;
+    struct buf queued = n->jobs->loopback;
+    if (n->jobs->poll_needed) jobs_poll(n);
+    if (!queued.size) return false;
+    struct reader r = reader_of(buf_bytes(&queued));
+    n->jobs->loopback = (struct buf){0};
+    while (reader_remaining(&r) && !n->dead) receive(n, n->identity.node, reader_blob(&r));
+    buf_deinit(&queued);
+    return n->jobs->loopback.size > 0;
 }

@@ -12,78 +12,78 @@
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
 
-#define AWAY_NS   (10000 * MS) /* on another thread: as long as an answer is waited for */
-#define ROOM_STEP 8u           /* what a reply may take, that took more than its room */
+#define OFFLOAD_NS_MAX   (10000 * MS) /* on another thread: as long as an answer is waited for */
+#define REPLY_GROWTH_FACTOR 8u           /* what a reply may take, that took more than its room */
 
-bool seat_may_read_away(const struct command *cmd)
+bool replica_is_offloadable_read(const struct command *cmd)
 {
     return cmd->flags & CMD_READONLY &&
-           !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT | CMD_ROAMS | CMD_INTERNAL));
+           !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT | CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }
 
 /* Scripts have one engine, and who publishes is told how many listen: these are the reactor's. */
-uint64_t seat_work_max(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
-    if (seat_may_read_away(cmd)) return n->config.read_ns;
+    if (replica_is_offloadable_read(cmd)) return n->config.inline_read_ns;
     bool may = cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE
                    ? !script_needs_no_keys(cmd, a)
                    : cmd->first && !(cmd->flags & (CMD_SCRIPT | CMD_SYSTEM | CMD_INTERNAL));
-    return may ? n->config.write_ns : UINT64_MAX;
+    return may ? n->config.inline_write_ns : UINT64_MAX;
 }
 
-static uint64_t somebody(const struct audience *a, struct view *v, uint8_t kind,
+static uint64_t assume_subscribers(const struct audience *a, struct view *v, uint8_t kind,
                          struct bytes channel)
 {
     (void)a, (void)v, (void)kind, (void)channel;
     return 1;
 }
 
-struct users *seat_equip_away(struct node *n, uint32_t ticket, struct view *v)
+struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, struct view *v)
 {
-    static const struct audience unknown = {somebody};
-    node_equip(n, ticket, v);
+    static const struct audience unknown = {assume_subscribers};
+    node_prepare_view(n, user_id, v);
     v->audience = &unknown;
     v->scripts = NULL;
-    v->work_max = AWAY_NS;
-    n->access.users->holders++;
+    v->work_max = OFFLOAD_NS_MAX;
+    n->access.users->refcount++;
     return n->access.users;
 }
 
-struct run {
+struct evaluation {
     const struct command *command;
     const struct cmd_args *args;
     struct reply reply;
     struct group *group;
-    const struct run_options *o;
-    size_t wanted;      /* by the reply, if that is more */
-    bool leads;         /* it is evaluated by the leader */
+    const struct eval_options *o;
+    size_t reply_bytes_needed;      /* by the reply, if that is more */
+    bool at_leader;         /* it is evaluated by the leader */
     struct buf written; /* keys (blobs) that scripts came to, to write to them */
 };
 
 /* Commands that need locks have them; scripts ask for each key that they come to. */
 static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
 {
-    struct run *r = ctx;
+    struct evaluation *r = ctx;
     struct group *g = r->group;
-    const struct locks *locks = r->leads ? &g->locks : &g->prepared;
+    const struct lock_table *locks = r->at_leader ? &g->locks : &g->prepared;
     if (!group_has_slot(g, slot_of(key)))
-        v->refused = VIEW_FOREIGN;
-    else if (locks_bar(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
+        v->refused = VIEW_CROSS_GROUP;
+    else if (locks_conflict(locks, key, writes ? LOCK_EXCLUSIVE : LOCK_SHARED))
         view_refuse_locked(v, key, writes);
     if (v->refused == VIEW_LOCKED && r->o->wait)
         locks_note_wait(locks, key, writes ? LOCK_WAITER_WRITE : LOCK_WAITER_READ, 0, r->o->wait);
-    bool heeded =
-        watch_any(&g->watch) || g->waits.count || g->lock_queue.pops || g->node->stale.wanted;
-    if (writes && r->leads && heeded) buf_blob(&r->written, key);
+    bool observed =
+        watch_any(&g->watch) || g->waits.count || g->lock_queue.pops || g->node->invalidation.enabled;
+    if (writes && r->at_leader && observed) buf_blob(&r->written, key);
     return !v->refused;
 }
 
 /* Of a view whose command has ended: `before` the reply there were so many bytes. */
-size_t seat_reply_wants(struct view *v, size_t before)
+size_t replica_reply_bytes_needed(struct view *v, size_t before)
 {
-    size_t size = v->reply->size - before + v->notices.size;
+    size_t size = v->reply->size - before + v->messages.size;
     if (v->refused == VIEW_REPLY_TOO_LARGE) { /* not read to its end */
-        size = size * ROOM_STEP + v->reply_lacks;
+        size = size * REPLY_GROWTH_FACTOR + v->reply_shortfall;
         return before + size > v->reply_max ? size
                                             : REPLY_MAX; /* else it was one within a script */
     }
@@ -91,59 +91,59 @@ size_t seat_reply_wants(struct view *v, size_t before)
     return size;
 }
 
-static void take_made(struct view *v, const struct made *m, struct buf *out)
+static void apply_write_set(struct view *v, const struct offload_result *m, struct buf *out)
 {
     ASSERT(!out->size);
     buf_deinit(out);
     *out = *m->reply;
     *m->reply = (struct buf){0};
     if (m->view->refused) return view_refuse(v, m->view->refused);
-    (void)made_take(v, m->effects);
-    buf_append_bytes(&v->notices, buf_bytes(&m->view->notices));
-    if (!MUTANT(MUTANT_MADE_UNWATCHED)) v->dbs_written |= m->view->dbs_written;
-    v->hits = m->view->hits, v->absent = m->view->absent, v->expired = m->view->expired;
+    (void)write_set_apply(v, m->effects);
+    buf_append_bytes(&v->messages, buf_bytes(&m->view->messages));
+    if (!MUTANT(MUTANT_WRITE_SET_DBS_UNREPORTED)) v->dbs_written |= m->view->dbs_written;
+    v->hits = m->view->hits, v->keys_absent = m->view->keys_absent, v->expired = m->view->expired;
 }
 
 static void run_command(void *ctx, struct view *v)
 {
-    struct run *r = ctx;
+    struct evaluation *r = ctx;
     v->reply = r->reply.out;
     size_t before = r->reply.out->size;
-    v->reply_max = before + r->o->room;
+    v->reply_max = before + r->o->reply_credit;
     v->scripts = script_engine_runner(r->group->node->scripts.engine);
-    node_equip(r->group->node, r->o->ticket, v);
-    v->tells_reads &= r->leads;
+    node_prepare_view(r->group->node, r->o->user_id, v);
+    v->reports_reads &= r->at_leader;
     v->touch = touch;
     v->touch_ctx = r;
-    if (!r->o->made && !r->o->ahead)
-        v->work_max = r->o->lengthy ? 0 : seat_work_max(r->group->node, r->command, r->args);
-    if (r->o->brief) v->work_max = slice_light(r->group->node);
-    if (r->leads) {
+    if (!r->o->offloaded && !r->o->staged_string)
+        v->work_max = r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
+    if (r->o->cheap_only) v->work_max = slice_cheap_ns(r->group->node);
+    if (r->at_leader) {
         v->watch = &r->group->watch;
         v->locks = &r->group->locks;
-        v->hold = &r->group->hold;
+        v->freeze = &r->group->freeze;
         v->group = r->group->id;
-        v->leadership = r->group->era_ballot;
+        v->leadership = r->group->term_ballot;
     }
-    v->taken = r->o->taken;
-    if (r->o->ahead) content_ahead_open(v, r->o->ahead);
-    if (r->o->made)
-        take_made(v, r->o->made, r->reply.out);
+    v->staged_write_set = r->o->staged_effects;
+    if (r->o->staged_string) staged_string_open(v, r->o->staged_string);
+    if (r->o->offloaded)
+        apply_write_set(v, r->o->offloaded, r->reply.out);
     else
         command_run(r->command, v, r->args, &r->reply);
-    content_ahead_close(v);
-    r->wanted = seat_reply_wants(v, before);
+    staged_string_close(v);
+    r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
 
-void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_max)
+void replica_reply_refused(struct reply *out, const struct view *v, size_t effects_max)
 {
     if (v->refused == VIEW_INTERNAL_ERROR)
         reply_error(out, ERR_INTERNAL);
-    else if (v->refused == VIEW_ANSWER_TOO_LARGE)
+    else if (v->refused == VIEW_STORED_REPLY_TOO_LARGE)
         reply_errorf(out,
                      "ERR the answer is larger than the %u KiB that are kept for a token; nothing "
                      "was changed",
-                     ONCE_REPLY_MAX >> 10);
+                     IDEMPOTENCY_REPLY_MAX >> 10);
     else if (v->refused == VIEW_REPLY_TOO_LARGE)
         reply_errorf(
             out, "ERR the reply is larger than %u MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
@@ -158,7 +158,7 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
                      "ERR the command needs more than %zu MiB of working memory; nothing was "
                      "changed, do it in parts or raise node-memory",
                      v->memory_max >> 20);
-    else if (v->refused == VIEW_LONG)
+    else if (v->refused == VIEW_LONG_RUNNING)
         reply_error(out, "ERR the command would compute for more than 10 s; do it in parts (SCAN, "
                          "HSCAN), or with a shorter pattern");
     else if (v->refused == VIEW_NO_RUN_IDS)
@@ -172,7 +172,7 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
     else if (v->refused == VIEW_SCRIPTS_TOO_LONG)
         reply_error(out, "ERR the scripts of this command together ran for too long; nothing was "
                          "changed. Send fewer at once, or raise lua-time-limit (CONFIG SET)");
-    else if (v->refused == VIEW_LATER)
+    else if (v->refused == VIEW_RETRY_LATER)
         reply_error(out, "TRYAGAIN the group is being split");
     else if (v->refused == VIEW_SEALED)
         reply_error(out, "TRYAGAIN the group is being merged with another");
@@ -181,123 +181,123 @@ void seat_reply_refused(struct reply *out, const struct view *v, size_t effects_
                          "nothing was changed");
 }
 
-void seat_reply_failed(struct reply *out)
+void replica_reply_io_error(struct reply *out)
 {
     reply_error(out, "IOERR the storage engine of the leader failed to read; see its log");
 }
 
 /* What follows from it. RAN_DONE: an error is the answer. Coordinators try again by themselves. */
-static enum ran refusal(const struct view *v, const struct run *run)
+static enum eval_result refusal_result(const struct view *v, const struct evaluation *run)
 {
     const struct command *cmd = run->command;
-    if (v->refused == VIEW_LOCKED) return RAN_LOCKED;
-    if (v->refused == VIEW_WAITS) return RAN_WAITS;
-    if (v->refused == VIEW_LONG) return run->o->made ? RAN_DONE : RAN_LONG;
-    if (v->refused == VIEW_REPLY_TOO_LARGE && run->o->room < REPLY_MAX) return RAN_LARGE;
-    if (!multi_takes(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE) return RAN_DONE;
-    if (v->refused == VIEW_LATER || v->refused == VIEW_SEALED) return RAN_LATER;
-    return v->refused == VIEW_FOREIGN ? RAN_FOREIGN : RAN_DONE;
+    if (v->refused == VIEW_LOCKED) return EVAL_LOCKED;
+    if (v->refused == VIEW_BLOCKS) return EVAL_BLOCKED;
+    if (v->refused == VIEW_LONG_RUNNING) return run->o->offloaded ? EVAL_DONE : EVAL_LONG_RUNNING;
+    if (v->refused == VIEW_REPLY_TOO_LARGE && run->o->reply_credit < REPLY_MAX) return EVAL_NEEDS_CREDIT;
+    if (!multi_accepts(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE) return EVAL_DONE;
+    if (v->refused == VIEW_RETRY_LATER || v->refused == VIEW_SEALED) return EVAL_RETRY_LATER;
+    return v->refused == VIEW_CROSS_GROUP ? EVAL_CROSS_GROUP : EVAL_DONE;
 }
 
 static void note_written(struct group *g, struct bytes keys)
 {
     struct reader r = reader_of(keys);
-    while (reader_left(&r)) seat_wrote_key(g, reader_blob(&r));
+    while (reader_remaining(&r)) replica_wrote_key(g, reader_blob(&r));
 }
 
-static void passed(void *ctx, struct bytes key)
+static void wake_next_waiter(void *ctx, struct bytes key)
 {
-    seat_wake(ctx, key);
+    replica_wake_key(ctx, key);
 }
 
-void seat_count(struct node *n, const struct command *cmd, const struct view *v)
+void replica_count_command(struct node *n, const struct command *cmd, const struct view *v)
 {
     n->stats.evaluated++;
     n->stats.expired += v->expired;
     if (!(cmd->flags & CMD_READONLY)) return;
     n->stats.keys_found += v->hits;
-    n->stats.keys_absent += v->absent;
+    n->stats.keys_absent += v->keys_absent;
 }
 
-void seat_spend(struct node *n, const struct command *cmd, const struct view *v)
+void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v)
 {
-    slice_spend(n, v->work, v->effects.size + v->notices.size);
+    slice_spend(n, v->work, v->effects.size + v->messages.size);
     if (cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE)
         slice_measure(n);
 }
 
-enum ran seat_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                  struct run_options o, struct buf *out, struct hold *hold)
+enum eval_result replica_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                  struct eval_options o, struct buf *out, struct reply_barrier *barrier)
 {
     struct node *n = g->node;
     struct reply reply = {out, o.version};
-    struct run run = {cmd, a, reply, g, &o, .leads = true};
-    bool sees_all = o.made || cmd->flags & CMD_WALK || cmd->spread != CMD_SPREAD_NONE ||
-                    (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5]));
-    struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is(cmd),
+    struct evaluation run = {cmd, a, reply, g, &o, .at_leader = true};
+    bool sees_all = o.offloaded || cmd->flags & CMD_SCANS_KEYSPACE || cmd->fanout != CMD_FANOUT_NONE ||
+                    (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5]));
+    struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd),
                               .db = o.db};
     size_t before = out->size;
-    uint64_t saw, round = 0, random = prng_u64(&n->random),
+    uint64_t seen_position, round = 0, random = prng_u64(&n->random),
                   began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
 
-    io_doing(n->io, cmd->name, g->id);
-    if (cut_is(cmd)) cut_before(g);
+    io_set_activity(n->io, cmd->name, g->id);
+    if (db_snapshot_is_freeze_command(cmd)) group_freeze_before_command(g);
     enum shard_result result =
-        shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &saw);
-    seat_spend(n, cmd, &n->view);
+        shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), random, &seen_position);
+    replica_charge_slice(n, cmd, &n->view);
     if (result == SHARD_DONE && view_wrote(&n->view)) {
-        seat_wrote(g, cmd, a);
+        replica_wrote(g, cmd, a);
         note_written(g, buf_bytes(&run.written));
-        if (n->stale.wanted)
-            round = seat_stale(g, cmd, a, buf_bytes(&run.written),
+        if (n->invalidation.enabled)
+            round = replica_invalidate(g, cmd, a, buf_bytes(&run.written),
                                cmd->flags & CMD_WRITE && !n->view.expired ? o.writer : 0);
     }
     buf_deinit(&run.written);
-    if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, passed, g);
-    if (result == SHARD_DONE && txn_is(cmd)) txn_ran(g, cmd, a);
-    if (result == SHARD_DONE && job_begins(cmd, a)) n->seat->job_written(n);
+    if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, wake_next_waiter, g);
+    if (result == SHARD_DONE && txn_is_group_command(cmd)) txn_after_evaluate(g, cmd, a);
+    if (result == SHARD_DONE && job_wakes_owner(cmd, a)) n->replica_hooks->job_written(n);
     if (result != SHARD_DONE) { /* nothing happened */
-        buf_take_back(out, before);
-        buf_clear(&n->view.notices);
+        buf_truncate(out, before);
+        buf_clear(&n->view.messages);
     }
     if (result == SHARD_MISS) {
         n->stats.misses++;
-        return RAN_MISSED;
+        return EVAL_CACHE_MISS;
     }
-    enum ran why = result == SHARD_REFUSED ? refusal(&n->view, &run) : RAN_DONE;
-    n->reply_wanted = run.wanted;
-    if (why != RAN_DONE) return why;
-    if (result == SHARD_FAILED && rebuild_unread(g)) return RAN_LATER;
-    if (result == SHARD_FAILED) seat_reply_failed(&reply);
-    if (result == SHARD_REFUSED) seat_reply_refused(&reply, &n->view, g->shard->effects_max);
-    uint64_t upto = result == SHARD_DONE ? g->shard->upto : 0;
-    if (result == SHARD_DONE && txn_is(cmd)) saw = txn_saw(&g->locks, cmd, a, saw);
-    *hold = group_hold(g, saw, result == SHARD_DONE && view_wrote(&n->view));
-    hold->upto = upto;
-    hold->round = round;
-    hold->passes = cut_is(cmd);
-    if (hold->passes) cut_after(g);
-    seat_count(n, cmd, &n->view);
+    enum eval_result verdict = result == SHARD_REFUSED ? refusal_result(&n->view, &run) : EVAL_DONE;
+    n->reply_bytes_needed = run.reply_bytes_needed;
+    if (verdict != EVAL_DONE) return verdict;
+    if (result == SHARD_FAILED && rebuild_on_read_error(g)) return EVAL_RETRY_LATER;
+    if (result == SHARD_FAILED) replica_reply_io_error(&reply);
+    if (result == SHARD_REFUSED) replica_reply_refused(&reply, &n->view, g->shard->effects_max);
+    uint64_t visible_position = result == SHARD_DONE ? g->shard->depends_on : 0;
+    if (result == SHARD_DONE && txn_is_group_command(cmd)) seen_position = txn_reply_position(&g->locks, cmd, a, seen_position);
+    *barrier = group_barrier(g, seen_position, result == SHARD_DONE && view_wrote(&n->view));
+    barrier->visible_position = visible_position;
+    barrier->invalidation_round = round;
+    barrier->ignores_freeze = db_snapshot_is_freeze_command(cmd);
+    if (barrier->ignores_freeze) group_freeze_after_command(g);
+    replica_count_command(n, cmd, &n->view);
     g->load++;
     if (began) sample_command(n, cmd, a, began);
-    return RAN_DONE;
+    return EVAL_DONE;
 }
 
-bool seat_run_stale(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    struct run_options o, struct buf *out)
+bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
+                    struct eval_options o, struct buf *out)
 {
     struct node *n = g->node;
-    struct run run = {cmd, a, {out, o.version}, g, &o};
+    struct evaluation run = {cmd, a, {out, o.version}, g, &o};
     struct shard_task task = {.run = run_command, .ctx = &run, .db = o.db};
     size_t before = out->size;
     enum shard_result result = shard_read(g->shard, &n->view, &task, prng_u64(&n->random));
-    seat_spend(n, cmd, &n->view);
-    if (result == SHARD_DONE && !n->view.notices.size) return true;
-    buf_take_back(out, before);
+    replica_charge_slice(n, cmd, &n->view);
+    if (result == SHARD_DONE && !n->view.messages.size) return true;
+    buf_truncate(out, before);
     return false;
 }
 
-bool seat_refuses_full(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+bool replica_rejects_disk_full(const struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
-    return n->log_full && (cmd->flags & CMD_DENYOOM || job_takes_room(cmd, a));
+    return n->wal_full && (cmd->flags & CMD_DENYOOM || job_needs_disk_space(cmd, a));
 }

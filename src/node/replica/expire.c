@@ -17,12 +17,12 @@
 
 struct expiry {
     struct node *node;
-    struct list ready, cold; /* groups that wait for a step, and for a prefetch */
+    struct list ready, needs_prefetch; /* groups that wait for a step, and for a prefetch */
     uint64_t evaluated;      /* stats.evaluated at the end of the previous iteration */
 
     struct sweep_prefetch *prefetch; /* NULL: none is running */
     struct group *prefetch_group;
-    uint32_t prefetch_era;
+    uint32_t prefetch_term;
     bool prefetch_failed;
     struct io_work work;
 };
@@ -32,7 +32,7 @@ void expiry_init(struct node *n)
     n->expiry = mem_zalloc(sizeof *n->expiry);
     n->expiry->node = n;
     list_init(&n->expiry->ready);
-    list_init(&n->expiry->cold);
+    list_init(&n->expiry->needs_prefetch);
 }
 
 void expiry_free(struct node *n)
@@ -46,14 +46,14 @@ void expiry_free(struct node *n)
 /* Reading an expired key or token deletes it (redis/encoding/object.h). This is a sweep_fn. */
 static bool delete_due(void *ctx, struct view *v, struct bytes row)
 {
-    struct keys_due due = keys_due_of(row);
+    struct keys_expiry_target due = keys_expiry_parse(row);
     struct object o;
     (void)ctx;
     v->db = due.db;
     switch (due.kind) {
-    case KEYS_FIELDS: return fields_sweep_row(v, row);
-    case KEYS_AHEAD: content_ahead_expire(v, row); break;
-    case KEYS_ONCE_EXPIRY: once_expire(v, row); break;
+    case KEYS_FIELD_EXPIRY: return fields_sweep_row(v, row);
+    case KEYS_STAGED: staged_string_expire(v, row); break;
+    case KEYS_IDEMPOTENCY_EXPIRY: idempotency_expire(v, row); break;
     default: (void)object_get(v, due.key, &o); break;
     }
     return false;
@@ -63,12 +63,12 @@ static bool delete_due(void *ctx, struct view *v, struct bytes row)
 static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
 {
     const struct group *g = ctx;
-    struct keys_due due = keys_due_of(row);
-    if (due.kind == KEYS_AHEAD && stage_goes_on(v, &g->locks, row)) return false;
-    if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELDS) {
-        if (locks_bar(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
-        if (g->node->stale.wanted) seat_stale_key(g->node, due.key, 0);
-        node_equip(g->node, 0, v);
+    struct keys_expiry_target due = keys_expiry_parse(row);
+    if (due.kind == KEYS_STAGED && staged_copy_in_progress(v, &g->locks, row)) return false;
+    if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELD_EXPIRY) {
+        if (locks_conflict(&g->locks, due.key, LOCK_EXCLUSIVE)) return false;
+        if (g->node->invalidation.enabled) replica_invalidate_key(g->node, due.key, 0);
+        node_prepare_view(g->node, 0, v);
     }
     return delete_due(NULL, v, row);
 }
@@ -83,13 +83,13 @@ static bool is_leading(const struct group *g)
 static void pause_for(struct group *g, int64_t ms)
 {
     g->expiry.resume_ms = group_time_ms(g) + ms;
-    group_look_at(g, g->node->now + (uint64_t)ms * MS);
+    group_schedule_tick(g, g->node->now + (uint64_t)ms * MS);
 }
 
 /* Notifications are published, and keys counted, only after the deletion is applied. */
 static void collect(struct group *g)
 {
-    sweep_collect(g->shard, &g->node->notices, &g->node->stats.expired);
+    sweep_collect(g->shard, &g->node->messages, &g->node->stats.expired);
 }
 
 void group_expire(struct group *g)
@@ -105,7 +105,7 @@ void group_expire(struct group *g)
                                                         : SLEEP_MS_MAX;
     if (now_ms + wait_ms < (uint64_t)g->expiry.resume_ms)
         wait_ms = (uint64_t)g->expiry.resume_ms - now_ms;
-    if (wait_ms) return group_look_at(g, n->now + wait_ms * MS);
+    if (wait_ms) return group_schedule_tick(g, n->now + wait_ms * MS);
     list_push(&x->ready, &g->expiry.link);
 }
 
@@ -119,12 +119,12 @@ static void prefetch_done(void *ctx)
 {
     struct expiry *x = ctx;
     struct group *g = x->prefetch_group;
-    node_begin(x->node);
+    node_begin_event(x->node);
     sweep_prefetch_free(x->prefetch);
     x->prefetch = NULL;
-    if (x->prefetch_failed && is_leading(g) && g->era == x->prefetch_era) {
+    if (x->prefetch_failed && is_leading(g) && g->term == x->prefetch_term) {
         pause_for(g, RETRY_MS);
-        (void)rebuild_unread(g);
+        (void)rebuild_on_read_error(g);
     }
     group_expire(g);
 }
@@ -134,7 +134,7 @@ static void prefetch_start(struct expiry *x, struct group *g)
     g->expiry.prefetches++;
     x->prefetch = sweep_prefetch_new(g->shard, delete_due, group_time_ms(g));
     x->prefetch_group = g;
-    x->prefetch_era = g->era;
+    x->prefetch_term = g->term;
     x->work = (struct io_work){.run = prefetch_run, .done = prefetch_done, .ctx = x};
     x->node->stats.expiry_prefetches++;
     io_work(x->node->io, &x->work);
@@ -151,7 +151,7 @@ static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
                               .budget_ns = block ? 1 : budget_ns,
                               .block = block};
     size_t batch_before = g->shard->batch.size;
-    io_doing(n->io, "expiring keys", g->id);
+    io_set_activity(n->io, "expiring keys", g->id);
     collect(g);
     enum sweep_result result = sweep_step(g->shard, &n->view, &step);
     if (step.advanced) g->expiry.prefetches = 0;
@@ -161,8 +161,8 @@ static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
     }
     switch (result) {
     case SWEEP_MORE: list_push(&x->ready, &g->expiry.link); break;
-    case SWEEP_MISS: list_push(&x->cold, &g->expiry.link); break;
-    case SWEEP_WAIT: group_look_at(g, 0); break;
+    case SWEEP_MISS: list_push(&x->needs_prefetch, &g->expiry.link); break;
+    case SWEEP_WAIT: group_schedule_tick(g, 0); break;
     case SWEEP_FAILED: pause_for(g, RETRY_MS); break;
     case SWEEP_DONE:
         g->expiry.resume_ms = step.now_ms + PASS_PAUSE_MS;
@@ -192,6 +192,6 @@ bool expiry_turn(struct node *n)
     /* A group that cannot write now is queued again by group_expire when that changes. */
     struct group *g = queue_pop(&x->ready);
     if (g && group_can_write(g)) run_step(x, g, budget_ns);
-    if (!x->prefetch && (g = queue_pop(&x->cold))) prefetch_start(x, g);
+    if (!x->prefetch && (g = queue_pop(&x->needs_prefetch))) prefetch_start(x, g);
     return !list_empty(&x->ready);
 }

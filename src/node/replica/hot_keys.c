@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #define HALF_LIFE (10000 * MS)
-#define HOT       (sizeof((struct usage *)0)->hot / sizeof(struct hot_key))
+#define HOT_KEYS       (sizeof((struct command_stats *)0)->hot / sizeof(struct hot_key))
 
 static int by_weight(const void *a, const void *b)
 {
@@ -16,25 +16,25 @@ static int by_weight(const void *a, const void *b)
     return (x->weight < y->weight) - (x->weight > y->weight);
 }
 
-void sample_cool(struct node *n)
+void hot_keys_decay(struct node *n)
 {
-    struct usage *u = &n->usage;
-    uint64_t halves = (n->now - u->cooled_at) / HALF_LIFE;
-    u->cooled_at += halves * HALF_LIFE;
-    for (size_t i = 0; i < HOT; i++) u->hot[i].weight >>= halves < 63 ? halves : 63;
-    qsort(u->hot, HOT, sizeof *u->hot, by_weight);
+    struct command_stats *u = &n->command_stats;
+    uint64_t halves = (n->now - u->decayed_at) / HALF_LIFE;
+    u->decayed_at += halves * HALF_LIFE;
+    for (size_t i = 0; i < HOT_KEYS; i++) u->hot[i].weight >>= halves < 63 ? halves : 63;
+    qsort(u->hot, HOT_KEYS, sizeof *u->hot, by_weight);
 }
 
 static void note_key(void *ctx, struct bytes key)
 {
     struct node *n = ctx;
-    struct hot_key *hot = n->usage.hot, *unused = NULL;
+    struct hot_key *hot = n->command_stats.hot, *unused = NULL;
     uint64_t hash = hash64(key, n->view.db);
-    for (size_t i = 0; i < HOT; i++) {
+    for (size_t i = 0; i < HOT_KEYS; i++) {
         if (hot[i].hash == hash) return (void)hot[i].weight++;
         if (!hot[i].weight) unused = &hot[i];
     }
-    for (size_t i = 0; i < HOT && !unused; i++) hot[i].weight--;
+    for (size_t i = 0; i < HOT_KEYS && !unused; i++) hot[i].weight--;
     if (!unused) return;
     *unused = (struct hot_key){
         hash, 1, n->view.db,
@@ -49,7 +49,7 @@ static void note_lock(void *ctx, enum lock_mode mode, struct bytes key)
 
 static void note_command(void *ctx, const struct command *cmd, const struct cmd_args *a)
 {
-    if (cmd->kind == CMD_IS_LOCK && locks_items_sound(a->v[9]))
+    if (cmd->kind == CMD_IS_LOCK && locks_items_valid(a->v[9]))
         locks_items(a->v[9], note_lock, ctx);
     else if (!(cmd->flags & CMD_INTERNAL))
         (void)command_keys(cmd, a, note_key, ctx);
@@ -58,13 +58,13 @@ static void note_command(void *ctx, const struct command *cmd, const struct cmd_
 void sample_command(struct node *n, const struct command *cmd, const struct cmd_args *a,
                     uint64_t began)
 {
-    spans_add(&n->usage.evaluate, (io_now(n->io) - began) / 1000);
-    if (n->now - n->usage.cooled_at >= HALF_LIFE) sample_cool(n);
+    latency_histogram_add(&n->command_stats.evaluate, (io_now(n->io) - began) / 1000);
+    if (n->now - n->command_stats.decayed_at >= HALF_LIFE) hot_keys_decay(n);
     cmd->kind == CMD_IS_BATCH ? (void)multi_commands(a, note_command, n) : note_command(n, cmd, a);
 }
 
 void sample_chosen(struct group *g)
 {
-    spans_add(&g->node->usage.peers, (io_now(g->node->io) - g->timed_at) / 1000);
-    g->timed = 0;
+    latency_histogram_add(&g->node->command_stats.replicate, (io_now(g->node->io) - g->sampled_at) / 1000);
+    g->sampled_position = 0;
 }

@@ -17,14 +17,14 @@ void lock_order_leave(struct lock_claim **claim)
 {
     if (!*claim) return;
     struct group *g = LIST_OF((*claim)->queue, struct group, lock_queue);
-    if ((*claim)->followed) group_signal(g, CAUSE_LOCK);
+    if ((*claim)->has_waiters) group_signal(g, WAIT_LOCK);
     lock_queue_remove(*claim);
     *claim = NULL;
 }
 
 void lock_order_granted(struct lock_claim **claim)
 {
-    if (*claim) (*claim)->followed = false; /* its followers now wait for the locks */
+    if (*claim) (*claim)->has_waiters = false; /* its followers now wait for the locks */
     lock_order_leave(claim);
 }
 
@@ -40,14 +40,14 @@ static uint64_t reader_cutoff(uint64_t since, uint64_t now)
 
 /* Returns true if nothing goes before the request, and then aborts the owners in its way.
  * Otherwise sets *stalls_at, which then holds without a retry. */
-static bool take_turn(struct group *g, const struct lock_request *request, uint64_t *stalls_at)
+static bool try_proceed(struct group *g, const struct lock_request *request, uint64_t *stalls_at)
 {
     struct node *n = g->node;
     struct lock_claim *ahead =
-        request->holds ? lock_queue_ahead(&g->lock_queue, &g->locks, request, n->now) : NULL;
+        request->acquires ? lock_queue_find_blocker(&g->lock_queue, &g->locks, request, n->now) : NULL;
     uint64_t began;
     if (ahead) {
-        ahead->followed = true;
+        ahead->has_waiters = true;
         *stalls_at = ahead->stalls_at;
         return false;
     }
@@ -56,8 +56,8 @@ static bool take_turn(struct group *g, const struct lock_request *request, uint6
         return false;
     }
     uint32_t owners = g->locks.owners;
-    n->stats.txn_readers_aborted += locks_make_way(&g->locks, request);
-    if (g->locks.owners != owners) group_signal(g, CAUSE_LOCK); /* their other keys are free */
+    n->stats.txn_readers_aborted += locks_wound(&g->locks, request);
+    if (g->locks.owners != owners) group_signal(g, WAIT_LOCK); /* their other keys are free */
     *stalls_at = n->now + SLOW_HOLDER; /* it may still have to wait for the disk */
     return true;
 }
@@ -66,9 +66,9 @@ bool lock_order_retry(struct group *g, struct lock_claim *claim)
 {
     uint64_t now = g->node->now;
     claim->request.aborts_readers_before = reader_cutoff(claim->since, now);
-    if (now >= claim->deferred_until && take_turn(g, &claim->request, &claim->stalls_at))
+    if (now >= claim->deferred_until && try_proceed(g, &claim->request, &claim->stalls_at))
         return true;
-    group_look_at(g, now + RECHECK_EVERY);
+    group_schedule_tick(g, now + RECHECK_EVERY);
     return false;
 }
 
@@ -85,7 +85,7 @@ bool lock_order_admits_locks(struct group *g, const struct lock_request *request
                              struct lock_claim **claim)
 {
     uint64_t stalls_at;
-    if (!*claim && take_turn(g, request, &stalls_at)) return true;
+    if (!*claim && try_proceed(g, request, &stalls_at)) return true;
     if (!*claim) *claim = claim_begin(g, request, false);
     return lock_order_retry(g, *claim);
 }
@@ -99,7 +99,7 @@ static struct lock_claim *command_claim(struct group *g, const struct command *c
     txn_items(cmd, a, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
     if (MUTANT(MUTANT_LOCK_WRITER_OLDEST)) request.start = 0;
-    struct lock_claim *claim = claim_begin(g, &request, cmd->awaits == 'l' || cmd->awaits == 'z');
+    struct lock_claim *claim = claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
     buf_deinit(&items);
     return claim;
 }
@@ -140,7 +140,7 @@ static void pop_resume(void *ctx, struct lock_claim *claim)
     struct group *g = ctx;
     if (claim->deferred_until <= g->node->now) return;
     claim->deferred_until = g->node->now;
-    group_signal(g, CAUSE_LOCK);
+    group_signal(g, WAIT_LOCK);
 }
 
 /* One command may write a key several times; g->load tells commands apart. */

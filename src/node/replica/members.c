@@ -13,20 +13,20 @@ static uint16_t node_of_member(const struct group *g, uint16_t replica)
 uint16_t group_node_of(const struct group *g, uint16_t replica)
 {
     uint16_t node = node_of_member(g, replica);
-    for (int i = 0; i < GROUP_STRANGERS && !node && replica; i++)
-        if (g->stranger[i].replica == replica) node = g->stranger[i].node;
+    for (int i = 0; i < GROUP_NON_MEMBERS && !node && replica; i++)
+        if (g->non_member[i].replica == replica) node = g->non_member[i].node;
     return node;
 }
 
-void group_meet(struct group *g, uint16_t replica, uint16_t node)
+void group_note_non_member(struct group *g, uint16_t replica, uint16_t node)
 {
     int free = 0;
-    for (int i = 0; i < GROUP_STRANGERS; i++) {
-        if (g->stranger[i].replica == replica) return;
-        if (!g->stranger[i].replica) free = i;
+    for (int i = 0; i < GROUP_NON_MEMBERS; i++) {
+        if (g->non_member[i].replica == replica) return;
+        if (!g->non_member[i].replica) free = i;
     }
-    g->stranger[free].replica = replica;
-    g->stranger[free].node = node;
+    g->non_member[free].replica = replica;
+    g->non_member[free].node = node;
 }
 
 struct group_peer *group_peer(struct group *g, uint16_t node)
@@ -44,7 +44,7 @@ struct group_peer *group_peer(struct group *g, uint16_t node)
 /* The member that should lead, so that leaderships are spread: the one the map names, or one by the
  * group's number. Who is to leave the group is neither: it would only give the leadership away
  * again. */
-uint16_t group_home(const struct group *g)
+uint16_t group_preferred_leader(const struct group *g)
 {
     uint16_t voter[PAXOS_MEMBERS_MAX];
     uint32_t count = 0;
@@ -70,25 +70,25 @@ bool group_leader_is_reachable(const struct group *g)
 {
     uint16_t leader = group_leader_node(g);
     if (group_serves(g)) return true;
-    if (leader == g->node->identity.node || !ring_node_heard(g->node, leader)) return false;
+    if (leader == g->node->identity.node || !node_is_reachable(g->node, leader)) return false;
     return g->px ? paxos_leader(g->px) != 0 : group_has_majority(g);
 }
 
 bool group_serves(const struct group *g)
 {
-    return g->leading && !g->broken && g->doubt != GROUP_LOST;
+    return g->leading && !g->broken && g->suspect != REPLICA_LOST;
 }
 
 bool group_is_elected(const struct group *g)
 {
     if (!g->px || paxos_role(g->px) != PAXOS_LEADER) return false;
-    return g->era_ballot != paxos_promised(g->px) && !g->broken && g->doubt != GROUP_LOST;
+    return g->term_ballot != paxos_promised(g->px) && !g->broken && g->suspect != REPLICA_LOST;
 }
 
-bool group_begins(const struct group *g)
+bool group_accepts_commands(const struct group *g)
 {
     bool sealed = group_serves(g) && g->shard->sealed && !MUTANT(MUTANT_SEALED_SERVES);
-    return group_serves(g) && !paxos_transferring(g->px) && !sealed && !group_yields(g);
+    return group_serves(g) && !paxos_transferring(g->px) && !sealed && !group_should_step_down(g);
 }
 
 void group_hand_over(struct group *g, uint16_t replica)
@@ -99,20 +99,20 @@ void group_hand_over(struct group *g, uint16_t replica)
 
 bool group_can_write(struct group *g)
 {
-    if (g->shard->batch.size >= g->shard->batch_max || g->node->memory_full || g->draining)
+    if (g->shard->batch.size >= g->shard->batch_max || g->node->write_stall || g->draining)
         return false;
     return g->dirty || paxos_can_propose(g->px, 0) || g->shard->batch.size > 0;
 }
 
-void group_give_away(struct group *g)
+void group_hand_over_to_best(struct group *g)
 {
     uint16_t best = 0;
     for (int i = 0; i < g->config.count; i++) {
         uint16_t replica = g->config.member[i].replica;
         const struct peer *p = g->node->peers[g->config.member[i].node];
         const struct group_peer *gp = group_peer(g, g->config.member[i].node);
-        if (!peer_takes_leaders(g->node, g->config.member[i].node)) continue;
-        if (gp && gp->doubted) continue;
+        if (!peer_accepts_leadership(g->node, g->config.member[i].node)) continue;
+        if (gp && gp->suspect) continue;
         if (replica == g->replica || g->config.member[i].role != PAXOS_VOTER || !p ||
             !p->out_ready || !p->in)
             continue;
@@ -121,9 +121,9 @@ void group_give_away(struct group *g)
     if (best) group_hand_over(g, best);
 }
 
-bool group_member_lives(const struct group *g, uint16_t node)
+bool group_member_is_reachable(const struct group *g, uint16_t node)
 {
-    return node == g->node->identity.node || ring_node_heard(g->node, node);
+    return node == g->node->identity.node || node_is_reachable(g->node, node);
 }
 
 bool group_has_majority(const struct group *g)
@@ -131,7 +131,7 @@ bool group_has_majority(const struct group *g)
     int margin = 0;
     for (int i = 0; i < g->config.count; i++)
         if (g->config.member[i].role != PAXOS_LEARNER)
-            margin += group_member_lives(g, g->config.member[i].node) ? 1 : -1;
+            margin += group_member_is_reachable(g, g->config.member[i].node) ? 1 : -1;
     return margin > 0;
 }
 
@@ -141,14 +141,14 @@ uint16_t group_master(const struct group *g)
     return leader ? leader : g->config.member[0].node;
 }
 
-bool group_is_mine(const struct group *g)
+bool group_master_is_local(const struct group *g)
 {
     return group_master(g) == g->node->identity.node;
 }
 
-void group_peer_lags(struct group *g, struct group_peer *gp)
+void group_peer_needs_snapshot(struct group *g, struct group_peer *gp)
 {
-    if (!gp->behind) gp->wants = g->shard ? g->shard->applied : 0;
-    gp->behind = g->transferring = true;
-    group_busy(g);
+    if (!gp->needs_snapshot) gp->snapshot_position_min = g->shard ? g->shard->applied : 0;
+    gp->needs_snapshot = g->transferring = true;
+    group_mark_active(g);
 }

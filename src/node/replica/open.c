@@ -13,13 +13,13 @@ static void map_row_applied(void *ctx, struct shard *s, struct bytes suffix, str
 {
     struct group *g = ctx;
     (void)s;
-    if (!deleted) g->node->seat->map_row(g, suffix, value);
+    if (!deleted) g->node->replica_hooks->map_row(g, suffix, value);
 }
 
 bool group_open_shard(struct group *g, char *error, size_t error_size)
 {
     struct node *n = g->node;
-    txn_prepared_forget(g);
+    txn_prepared_reset(g);
     g->shard = shard_new(&(struct shard_options){.io = n->io,
                                                  .engine = n->config.engine,
                                                  .cache = n->cache,
@@ -30,14 +30,14 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
                                                  .flushed = group_flush_done,
                                                  .system = map_row_applied,
                                                  .txn = txn_row_applied,
-                                                 .born = n->seat->born,
-                                                 .snap = pin_snap,
+                                                 .child_created = n->replica_hooks->split_applied,
+                                                 .db_snapshot = pin_on_snap_applied,
                                                  .ctx = g},
                          error, error_size);
     if (!g->shard) return false;
     g->slot_lo = g->shard->slot_lo;
     g->slot_hi = g->shard->slot_hi;
-    g->blind = g->slot_lo == 0 && !shard_system_each(g->shard, n->seat->map_row, g);
+    g->map_unreadable = g->slot_lo == 0 && !shard_system_each(g->shard, n->replica_hooks->map_row, g);
     return true;
 }
 
@@ -63,31 +63,31 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
     struct paxos_options options = {.replica = g->replica,
                                     .config = config,
                                     .config_id = r->config_id,
-                                    .value_of = value_bytes,
+                                    .value_of = shared_buf_bytes,
                                     .preferred = config.member[g->id % config.count].replica,
                                     .leases = &n->leases,
                                     .election_timeout_ns = n->config.election_ms * MS,
                                     .round_start = n->config.age.counters,
-                                    .window_entries = 256,
-                                    .window_bytes = 8u << 20,
-                                    .retain_bytes = 4u << 20};
+                                    .inflight_entries_max = 256,
+                                    .inflight_bytes_max = 8u << 20,
+                                    .retained_bytes_max = 4u << 20};
     g->px = mem_zalloc(paxos_size());
-    g->ring_capacity = 1;
-    g->ring = mem_zalloc(g->ring_capacity * paxos_slot_size());
-    paxos_init(g->px, &options, g->ring, g->ring_capacity);
+    g->window_capacity = 1;
+    g->window = mem_zalloc(g->window_capacity * paxos_cell_size());
+    paxos_init(g->px, &options, g->window, g->window_capacity);
     paxos_restore_applied(g->px, r->applied, r->last_valid);
     if (r->state == SHARD_INSTALLING) paxos_restore_installing(g->px);
     g->lsn_synced = 0;
     g->chosen_durable = g->hint_next = g->hint_last = 0;
-    group_configured(g);
+    group_config_changed(g);
     return true;
 }
 
 /* Where a snapshot jumped over them, the log may have entries that were accepted and never chosen:
  * a peer that fetches may not be given them (docs/internals/paxos.md, what the node owes). */
-void group_trust_log(struct group *g)
+void group_skip_wal_before_snapshot(struct group *g)
 {
-    if (!MUTANT(MUTANT_LOG_TRUSTED)) log_set_floor(g->node->log, g->id, g->installed + 1);
+    if (!MUTANT(MUTANT_SERVE_LOG_BELOW_SNAPSHOT)) wal_set_floor(g->node->wal, g->id, g->installed + 1);
 }
 
 void group_install_begin(struct group *g)
@@ -98,33 +98,33 @@ void group_install_begin(struct group *g)
 void group_installed(struct group *g, const struct paxos_config *config)
 {
     const struct shard *s = g->shard;
-    group_tell(g, NODE_REPLICA_INSTALLED);
+    group_notify_checker(g, NODE_REPLICA_INSTALLED);
     g->installed = s->installed;
-    rebuild_over(g);
-    group_trust_log(g);
+    rebuild_reset(g);
+    group_skip_wal_before_snapshot(g);
     /* The configuration may be ahead of the state: whoever sent it was born with a younger one than
      * the last that it had applied. What lies between cannot be followed without it. */
     paxos_installed(g->px, s->applied, s->last_valid, config, s->config_id,
                     &(struct paxos_sink){group_emit, g});
-    group_configured(g);
-    group_set_floor(g);
-    agree_forget(g);
-    group_busy(g);
+    group_config_changed(g);
+    group_update_wal_floor(g);
+    consistency_reset(g);
+    group_mark_active(g);
     g->node->state_at = 0;
-    g->node->seat->slots_changed(g->node);
+    g->node->replica_hooks->slots_changed(g->node);
 }
 
-void group_restore(struct group *g, const struct log_record *r)
+void group_restore(struct group *g, const struct wal_record *r)
 {
     struct paxos_sink sink = {group_emit, g};
     if (!g->px || r->replica != g->replica) return;
 
-    group_ring_fit(g, NULL);
-    if (r->type == LOG_PROMISE) paxos_restore_promise(g->px, r->promised);
-    if (r->type == LOG_ENTRY) {
+    group_window_fit(g, NULL);
+    if (r->type == WAL_PROMISE) paxos_restore_promise(g->px, r->promised);
+    if (r->type == WAL_ENTRY) {
         struct paxos_entry e = r->entry;
-        e.value = r->value.size ? value_new(r->value) : NULL;
-        group_ring_grow(g, paxos_restore_ring_wanted(g->px, e.position));
+        e.value = r->value.size ? shared_buf_copy(r->value) : NULL;
+        group_window_grow(g, paxos_restore_window_needed(g->px, e.position));
         paxos_restore_entry(g->px, &e, &sink);
     }
     if (r->chosen) paxos_restore_chosen(g->px, r->chosen);
@@ -135,41 +135,41 @@ void group_start(struct group *g)
 {
     if (!g->px) return;
     struct node *n = g->node;
-    group_ring_fit(g, NULL);
-    group_busy(g);
+    group_window_fit(g, NULL);
+    group_mark_active(g);
     paxos_start(g->px, io_now(n->io), io_random(n->io), 0, &(struct paxos_sink){group_emit, g});
     g->chosen_durable = paxos_chosen(g->px);
-    group_configured(g);
+    group_config_changed(g);
 }
 
 static void drop_effect(void *ctx, const struct paxos_effect *fx)
 {
     (void)ctx;
-    if (fx->type == PAXOS_FX_RELEASE) value_release(fx->value);
-    if (fx->type == PAXOS_FX_CHOSEN && fx->take_value) value_release(fx->entry->value);
+    if (fx->type == PAXOS_FX_RELEASE) shared_buf_release(fx->value);
+    if (fx->type == PAXOS_FX_CHOSEN && fx->take_value) shared_buf_release(fx->entry->value);
 }
 
 /* The replica's machine is gone, and all that waited for its log. The shard stays. */
 void group_stop(struct group *g)
 {
     struct node *n = g->node;
-    if (g->leading) group_era_end(g);
-    group_campaigns(g, false);
+    if (g->leading) group_term_end(g);
+    group_set_campaigning(g, false);
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     mem_free(g->px);
-    mem_free(g->ring);
+    mem_free(g->window);
     g->px = NULL;
-    g->ring = NULL;
-    for (uint32_t i = 0; i < g->later_count; i++)
-        buf_deinit(&g->later[(g->later_head + i) % g->later_capacity].frame);
-    g->later_head = g->later_count = 0;
+    g->window = NULL;
+    for (uint32_t i = 0; i < g->deferred_count; i++)
+        buf_deinit(&g->deferred[(g->deferred_head + i) % g->deferred_capacity].frame);
+    g->deferred_head = g->deferred_count = 0;
     for (uint32_t i = 0; i < n->mark_count; i++) {
         struct append_mark *m = &n->marks[(n->mark_head + i) % n->mark_capacity];
         if (m->group == g) m->group = NULL;
     }
-    rebuild_over(g);
-    g->took = 0;
-    memset(g->stranger, 0, sizeof g->stranger);
+    rebuild_reset(g);
+    g->absorbed_group = 0;
+    memset(g->non_member, 0, sizeof g->non_member);
     memset(g->peer, 0, sizeof g->peer);
 }
 
@@ -177,17 +177,17 @@ void group_free(struct group *g)
 {
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     pins_free(g);
-    alarm_clear(&g->node->alarms, &g->look);
-    buf_deinit(&g->hold_rows);
-    rebuild_over(g);
+    timer_cancel(&g->node->timers, &g->tick_timer);
+    buf_deinit(&g->freeze_rows);
+    rebuild_reset(g);
     shard_write_abandon(g->writing);
     mem_free(g->px);
-    mem_free(g->ring);
-    for (uint32_t i = 0; i < g->later_count; i++)
-        buf_deinit(&g->later[(g->later_head + i) % g->later_capacity].frame);
-    mem_free(g->later);
-    for (int i = 0; i < GROUP_PAST_ERAS; i++) mem_free(g->past[i]);
-    buf_deinit(&g->config_wanted);
+    mem_free(g->window);
+    for (uint32_t i = 0; i < g->deferred_count; i++)
+        buf_deinit(&g->deferred[(g->deferred_head + i) % g->deferred_capacity].frame);
+    mem_free(g->deferred);
+    for (int i = 0; i < GROUP_PAST_TERMS; i++) mem_free(g->past_terms[i]);
+    buf_deinit(&g->desired_config);
     shard_free(g->shard);
     watch_clear(&g->watch);
     locks_clear(&g->locks);

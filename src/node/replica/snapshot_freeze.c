@@ -6,54 +6,54 @@
 static void note_end(struct group *g)
 {
     struct node_stats *s = &g->node->stats;
-    s->hold_last_ns = g->hold.last_ns;
-    if (s->hold_max_ns < s->hold_last_ns) s->hold_max_ns = s->hold_last_ns;
-    g->node->advanced = true; /* what was held may leave */
+    s->freeze_last_ns = g->freeze.last_ns;
+    if (s->freeze_max_ns < s->freeze_last_ns) s->freeze_max_ns = s->freeze_last_ns;
+    g->node->replies_ready = true; /* what was held may leave */
 }
 
 /* Moves of members do not touch slots, but nothing may follow their entry before it is chosen, so a
  * SNAP would wait for it. */
-void cut_before(struct group *g)
+void group_freeze_before_command(struct group *g)
 {
-    struct cut_hold *h = &g->hold;
-    (void)cut_holds(g);
+    struct freeze *h = &g->freeze;
+    (void)group_is_frozen(g);
     h->now = g->node->now;
-    h->changes = g->alone_at || g->draining || g->config_wanted.size || g->shard->boundary ||
+    h->slots_changing = g->reshape_position || g->draining || g->desired_config.size || g->shard->boundary ||
                  g->shard->sealed || paxos_transferring(g->px);
 }
 
-void cut_after(struct group *g)
+void group_freeze_after_command(struct group *g)
 {
-    if (g->hold.cut)
-        group_busy(g);
-    else if (g->hold.rests_until)
+    if (g->freeze.snapshot_id)
+        group_mark_active(g);
+    else if (g->freeze.cooldown_until)
         note_end(g);
 }
 
-bool cut_holds(struct group *g)
+bool group_is_frozen(struct group *g)
 {
-    struct cut_hold *h = &g->hold;
-    if (!h->cut) return false;
-    if (hold_holds(h, g->node->now)) return true;
+    struct freeze *h = &g->freeze;
+    if (!h->snapshot_id) return false;
+    if (freeze_is_active(h, g->node->now)) return true;
     note_end(g);
     return false;
 }
 
-bool cut_keeps(struct group *g, const struct hold *h)
+bool group_freeze_delays(struct group *g, const struct reply_barrier *h)
 {
-    return !h->passes && cut_holds(g) && hold_keeps(&g->hold, g->node->now, h->read_seq != 0);
+    return !h->ignores_freeze && group_is_frozen(g) && freeze_delays_reply(&g->freeze, g->node->now, h->read_seq != 0);
 }
 
 /* One whose time is over ends, whoever asked for it. */
-void cut_look(struct group *g)
+void group_freeze_tick(struct group *g)
 {
-    if (cut_holds(g)) group_busy(g);
+    if (group_is_frozen(g)) group_mark_active(g);
 }
 
-void cut_era_end(struct group *g)
+void group_freeze_term_end(struct group *g)
 {
-    if (g->hold.cut) {
-        hold_lost(&g->hold, g->node->now);
+    if (g->freeze.snapshot_id) {
+        freeze_on_leadership_lost(&g->freeze, g->node->now);
         note_end(g);
     }
 }

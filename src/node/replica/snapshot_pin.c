@@ -16,11 +16,11 @@
 /* A coordinator writes the snapshot's row within this time of the SNAP entry, or never. */
 #define PIN_LISTED_WITHIN_MS 30000
 
-struct pin *pin_find(const struct group *g, uint64_t cut)
+struct pin *pin_find(const struct group *g, uint64_t snapshot_id)
 {
     for (struct list *l = g->pins.next; l != &g->pins; l = l->next) {
         struct pin *p = LIST_OF(l, struct pin, link);
-        if (p->cut == cut && !p->dropped) return p;
+        if (p->snapshot_id == snapshot_id && !p->dropped) return p;
     }
     return NULL;
 }
@@ -28,13 +28,13 @@ struct pin *pin_find(const struct group *g, uint64_t cut)
 void pin_end(struct pin *p)
 {
     list_remove(&p->link);
-    p->group->node->pins--;
-    space_pin_free(p->state);
-    buf_deinit(&p->in);
+    p->group->node->pin_count--;
+    layers_pin_free(p->state);
+    buf_deinit(&p->transactions);
     mem_free(p);
 }
 
-static void pin_let_go(struct pin *p)
+static void pin_release(struct pin *p)
 {
     p->dropped = true;
     if (!p->readers) pin_end(p);
@@ -42,18 +42,18 @@ static void pin_let_go(struct pin *p)
 
 /* Who leads says who is prepared; who follows shows nothing to READONLY clients while its leader
  * may hold it back. */
-static void note_snapped(struct group *g, uint64_t cut)
+static void note_snapped(struct group *g, uint64_t snapshot_id)
 {
     struct shard *s = g->shard;
     if (!g->leading) {
-        g->stale_after = g->node->now + HOLD_MAX;
+        g->follower_reads_after = g->node->now + FREEZE_MAX_NS;
         return;
     }
-    if (g->hold.cut != cut || g->hold.snapped) return;
-    buf_clear(&g->hold_rows);
-    bool read = shard_txns_each(s, cut_rows_each, &g->hold_rows);
-    if (read && g->hold_rows.size <= CUT_ROWS_MAX)
-        hold_snapped(&g->hold, cut, s->applied, buf_bytes(&g->hold_rows));
+    if (g->freeze.snapshot_id != snapshot_id || g->freeze.snapped) return;
+    buf_clear(&g->freeze_rows);
+    bool read = shard_txns_each(s, db_snapshot_txn_put, &g->freeze_rows);
+    if (read && g->freeze_rows.size <= DB_SNAPSHOT_TXN_BYTES_MAX)
+        freeze_on_snap_applied(&g->freeze, snapshot_id, s->applied, buf_bytes(&g->freeze_rows));
 }
 
 static uint32_t pin_count(const struct group *g)
@@ -63,56 +63,56 @@ static uint32_t pin_count(const struct group *g)
     return count;
 }
 
-void pin_snap(void *ctx, struct shard *s, uint64_t cut, uint64_t ttl_ms)
+void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint64_t ttl_ms)
 {
     struct group *g = ctx;
     struct node *n = g->node;
-    struct pin *p = pin_find(g, cut);
+    struct pin *p = pin_find(g, snapshot_id);
     if (!ttl_ms) {
-        if (p) pin_let_go(p);
+        if (p) pin_release(p);
         return;
     }
-    if (p || pin_count(g) >= 2 * CUT_SNAPSHOTS_MAX) return;
+    if (p || pin_count(g) >= 2 * DB_SNAPSHOTS_MAX) return;
     p = mem_zalloc(sizeof *p);
     *p = (struct pin){.group = g,
-                      .cut = cut,
+                      .snapshot_id = snapshot_id,
                       .position = s->applied,
                       .slot_lo = s->slot_lo,
                       .slot_hi = s->slot_hi,
                       .now_ms = s->entry_ms,
-                      .state = space_pin_new(s->space)};
-    if (ttl_ms > CUT_TTL_MAX_MS) ttl_ms = CUT_TTL_MAX_MS;
-    uint64_t now = io_now(n->io), grace_ms = node_level(n) >= CUT_LEASE_LEVEL ? PIN_GRACE_MS : 0;
+                      .state = layers_pin_new(s->layers)};
+    if (ttl_ms > DB_SNAPSHOT_TTL_MAX_MS) ttl_ms = DB_SNAPSHOT_TTL_MAX_MS;
+    uint64_t now = io_now(n->io), grace_ms = node_cluster_version(n) >= DB_SNAPSHOT_LEASE_CLUSTER_VERSION ? PIN_GRACE_MS : 0;
     p->expires_at = now + (ttl_ms + grace_ms) * MS;
     p->listed_by = now + (ttl_ms < PIN_LISTED_WITHIN_MS ? ttl_ms : PIN_LISTED_WITHIN_MS) * MS;
     list_push(&g->pins, &p->link);
-    n->pins++;
-    note_snapped(g, cut);
+    n->pin_count++;
+    note_snapped(g, snapshot_id);
     trace_line("group %u: keeps position %llu for cut %016llx", g->id,
-               (unsigned long long)p->position, (unsigned long long)cut);
+               (unsigned long long)p->position, (unsigned long long)snapshot_id);
 }
 
-void pins_look(struct group *g)
+void pins_tick(struct group *g)
 {
     struct list *next;
     for (struct list *l = g->pins.next; l != &g->pins; l = next) {
         struct pin *p = LIST_OF(l, struct pin, link);
         next = l->next;
-        if (!p->dropped && group_due(g, p->expires_at)) pin_let_go(p);
+        if (!p->dropped && group_due(g, p->expires_at)) pin_release(p);
     }
 }
 
-static bool lease_find(struct bytes leases, uint64_t cut, uint64_t *remaining_ms)
+static bool lease_find(struct bytes leases, uint64_t snapshot_id, uint64_t *remaining_ms)
 {
-    for (struct reader r = reader_of(leases); reader_left(&r) >= 16;) {
-        bool found = reader_u64(&r) == cut;
+    for (struct reader r = reader_of(leases); reader_remaining(&r) >= 16;) {
+        bool found = reader_u64(&r) == snapshot_id;
         *remaining_ms = reader_u64(&r);
         if (found) return true;
     }
     return false;
 }
 
-void pins_apply_leases(struct group *g, struct bytes leases, uint64_t asked_at)
+void pins_apply_leases(struct group *g, struct bytes leases, uint64_t requested_at)
 {
     struct list *next;
     for (struct list *l = g->pins.next; l != &g->pins; l = next) {
@@ -120,13 +120,13 @@ void pins_apply_leases(struct group *g, struct bytes leases, uint64_t asked_at)
         uint64_t remaining_ms;
         next = l->next;
         if (p->dropped) continue;
-        if (lease_find(leases, p->cut, &remaining_ms)) {
-            if (remaining_ms > CUT_TTL_MAX_MS) remaining_ms = CUT_TTL_MAX_MS;
+        if (lease_find(leases, p->snapshot_id, &remaining_ms)) {
+            if (remaining_ms > DB_SNAPSHOT_TTL_MAX_MS) remaining_ms = DB_SNAPSHOT_TTL_MAX_MS;
             uint64_t until = g->node->now + (remaining_ms + PIN_GRACE_MS) * MS;
             if (p->expires_at < until && !MUTANT(MUTANT_PIN_NOT_RENEWED)) p->expires_at = until;
             p->listed_by = 0;
-        } else if (asked_at >= p->listed_by && !MUTANT(MUTANT_PIN_ORPHANED)) {
-            pin_let_go(p);
+        } else if (requested_at >= p->listed_by && !MUTANT(MUTANT_PIN_ORPHANED)) {
+            pin_release(p);
         }
     }
 }
@@ -136,7 +136,7 @@ void pins_drop(struct group *g)
     struct list *next;
     for (struct list *l = g->pins.next; l != &g->pins; l = next) {
         next = l->next;
-        pin_let_go(LIST_OF(l, struct pin, link));
+        pin_release(LIST_OF(l, struct pin, link));
     }
 }
 

@@ -7,76 +7,76 @@
 #include "base/mutant.h"
 
 /* What this leader meant to propose is void. */
-static void plans_drop(struct group *g)
+static void drop_pending_changes(struct group *g)
 {
-    buf_clear(&g->config_wanted);
-    g->alone_at = g->timed = 0;
-    g->draining = g->reopen = false;
+    buf_clear(&g->desired_config);
+    g->reshape_position = g->sampled_position = 0;
+    g->draining = g->may_unseal = false;
     g->sealed_since = 0;
     g->reconcile_at = 0;
 }
 
 /* Replies of the era that ends wait for the fate of its open positions (see group_hold_state). */
-void group_era_end(struct group *g)
+void group_term_end(struct group *g)
 {
     if (!g->leading) return;
     group_log(g->node, g->id, GROUP_EVENT_STEPPED_DOWN, "this node stepped down as leader%s",
               group_has_majority(g) ? "" : " because a majority of the voters is unreachable");
-    struct past_era *p = mem_zalloc(sizeof *p);
-    p->era = g->era;
-    p->ballot = g->era_ballot;
+    struct past_term *p = mem_zalloc(sizeof *p);
+    p->term = g->term;
+    p->ballot = g->term_ballot;
     p->first = g->shard->applied + 1;
     p->end = g->shard->next; /* the open batch, at `next`, was never proposed */
     p->read_confirmed = g->read_confirmed;
     p->lost_at = g->node->now;
-    ASSERT(p->end - p->first <= GROUP_FATES); /* the window is smaller (PAXOS_WINDOW_MAX) */
+    ASSERT(p->end - p->first <= GROUP_OPEN_PROPOSALS_MAX); /* the window is smaller (PAXOS_WINDOW_MAX) */
 
-    mem_free(g->past[GROUP_PAST_ERAS - 1]);
-    memmove(&g->past[1], &g->past[0], (GROUP_PAST_ERAS - 1) * sizeof g->past[0]);
-    g->past[0] = p;
+    mem_free(g->past_terms[GROUP_PAST_TERMS - 1]);
+    memmove(&g->past_terms[1], &g->past_terms[0], (GROUP_PAST_TERMS - 1) * sizeof g->past_terms[0]);
+    g->past_terms[0] = p;
     g->leading = false;
     g->dirty = false;
-    g->reads_this_turn = false;
+    g->has_unconfirmed_reads = false;
     g->successor = 0;
-    g->era++;
-    g->node->eras_ended++;
+    g->term++;
+    g->node->terms_ended++;
     g->node->state_at = 0; /* peers learn at once that this node no longer serves the group */
     g->node->availability.changed = true;
     watch_clear(&g->watch);
-    seat_wake_all(g);
-    txn_era_end(g);
-    cut_era_end(g);
-    plans_drop(g);
-    shard_lost(g->shard);
-    g->node->advanced = true;
-    trace_line("group %u: leadership of era %u ended", g->id, g->era - 1);
+    replica_wake_all(g);
+    txn_term_end(g);
+    group_freeze_term_end(g);
+    drop_pending_changes(g);
+    shard_end_leading(g->shard);
+    g->node->replies_ready = true;
+    trace_line("group %u: leadership of era %u ended", g->id, g->term - 1);
 }
 
-void group_era_begin(struct group *g)
+void group_term_begin(struct group *g)
 {
     ASSERT(!g->leading);
-    g->era_ballot = paxos_promised(g->px);
-    if (g->blind || !txn_era_begin(g)) { /* a leader must know both */
-        txn_era_end(g);
-        rebuild_blind(g);
+    g->term_ballot = paxos_promised(g->px);
+    if (g->map_unreadable || !txn_term_begin(g)) { /* a leader must know both */
+        txn_term_end(g);
+        rebuild_on_election_error(g);
         return;
     }
-    g->era++;
+    g->term++;
     g->leading = true;
-    g->era_began = g->time_at = g->node->now;
+    g->term_started_at = g->time_at = g->node->now;
     g->time_ms = 0;
     g->read_confirmed =
         g->read_open++; /* rounds rise for the machine's whole life, not from era to era */
     g->expiry.resume_ms = 0;
     g->node->stats.elections++;
-    shard_lead(g->shard, paxos_next_position(g->px));
+    shard_begin_leading(g->shard, paxos_next_position(g->px));
     g->node->state_at = 0; /* nodes without a replica learn from states who leads */
     g->node->availability.changed = true;
     group_log(g->node, g->id, GROUP_EVENT_ELECTED,
               "this node won the election at ballot %llu.%u and serves from position %llu",
-              (unsigned long long)paxos_ballot_round(g->era_ballot),
-              paxos_ballot_replica(g->era_ballot), (unsigned long long)g->shard->next);
-    group_signal(g, CAUSE_ANY);
+              (unsigned long long)paxos_ballot_round(g->term_ballot),
+              paxos_ballot_replica(g->term_ballot), (unsigned long long)g->shard->next);
+    group_signal(g, WAIT_ANY_REASON);
 }
 
 /* The time by which the group's keys expire. It is never less than what its entries say. Where this
@@ -95,66 +95,66 @@ int64_t group_time_ms(struct group *g)
     return t;
 }
 
-void group_fates_note(struct group *g, const struct paxos_entry *e, bool valid)
+void group_record_proposal_result(struct group *g, const struct paxos_entry *e, bool valid)
 {
-    for (int i = 0; i < GROUP_PAST_ERAS; i++) {
-        struct past_era *p = g->past[i];
+    for (int i = 0; i < GROUP_PAST_TERMS; i++) {
+        struct past_term *p = g->past_terms[i];
         if (!p || e->position < p->first || e->position >= p->end) continue;
-        p->fate[e->position - p->first] = valid && e->born == p->ballot ? FATE_DONE : FATE_NOT_DONE;
-        g->node->advanced = true;
+        p->result[e->position - p->first] = valid && e->origin == p->ballot ? PROPOSAL_APPLIED : PROPOSAL_DISCARDED;
+        g->node->replies_ready = true;
     }
 }
 
 /* Time alone may make a fate unknown; long after that nobody asks. */
-void group_eras_look(struct group *g)
+void group_past_terms_tick(struct group *g)
 {
-    for (int i = 0; i < GROUP_PAST_ERAS; i++) {
-        const struct past_era *p = g->past[i];
-        if (!p || !group_due(g, p->lost_at + GROUP_FATE_WAIT + 1)) continue;
-        g->node->advanced = true;
-        if (!group_due(g, p->lost_at + 4 * GROUP_FATE_WAIT)) continue;
-        mem_free(g->past[i]);
-        g->past[i] = NULL;
+    for (int i = 0; i < GROUP_PAST_TERMS; i++) {
+        const struct past_term *p = g->past_terms[i];
+        if (!p || !group_due(g, p->lost_at + GROUP_PROPOSAL_RESULT_TIMEOUT + 1)) continue;
+        g->node->replies_ready = true;
+        if (!group_due(g, p->lost_at + 4 * GROUP_PROPOSAL_RESULT_TIMEOUT)) continue;
+        mem_free(g->past_terms[i]);
+        g->past_terms[i] = NULL;
     }
 }
 
-static enum hold_state past_state(const struct node *n, const struct past_era *p,
-                                  const struct hold *h)
+static enum barrier_state past_term_barrier_state(const struct node *n, const struct past_term *p,
+                                  const struct reply_barrier *h)
 {
     if (h->read_seq > p->read_confirmed)
-        return HOLD_NOT_DONE; /* a read that was never confirmed: ask again */
-    if (h->position < p->first) return HOLD_READY;
+        return BARRIER_NOT_DONE; /* a read that was never confirmed: ask again */
+    if (h->position < p->first) return BARRIER_READY;
     if (h->position < p->end) {
-        uint8_t fate = p->fate[h->position - p->first];
-        if (fate == FATE_DONE) return HOLD_READY;
-        if (fate == FATE_NOT_DONE) return HOLD_NOT_DONE;
-        if (h->read_seq) return HOLD_NOT_DONE;
-        return n->now - p->lost_at > GROUP_FATE_WAIT ? HOLD_UNKNOWN : HOLD_WAIT;
+        uint8_t result = p->result[h->position - p->first];
+        if (result == PROPOSAL_APPLIED) return BARRIER_READY;
+        if (result == PROPOSAL_DISCARDED) return BARRIER_NOT_DONE;
+        if (h->read_seq) return BARRIER_NOT_DONE;
+        return n->now - p->lost_at > GROUP_PROPOSAL_RESULT_TIMEOUT ? BARRIER_UNKNOWN : BARRIER_WAIT;
     }
-    return HOLD_NOT_DONE; /* of the batch that was open: never proposed */
+    return BARRIER_NOT_DONE; /* of the batch that was open: never proposed */
 }
 
-enum hold_state group_hold_state(struct group *g, const struct hold *h)
+enum barrier_state group_barrier_state(struct group *g, const struct reply_barrier *h)
 {
-    if (MUTANT(MUTANT_REPLY_BEFORE_CHOSEN)) return HOLD_READY;
-    if (h->era == g->era && cut_keeps(g, h)) return HOLD_WAIT;
-    if (h->era == g->era)
-        return h->position <= g->shard->applied && h->read_seq <= g->read_confirmed ? HOLD_READY
-                                                                                    : HOLD_WAIT;
-    for (int i = 0; i < GROUP_PAST_ERAS; i++)
-        if (g->past[i] && g->past[i]->era == h->era) return past_state(g->node, g->past[i], h);
-    return h->read_seq ? HOLD_NOT_DONE : HOLD_UNKNOWN;
+    if (MUTANT(MUTANT_REPLY_BEFORE_CHOSEN)) return BARRIER_READY;
+    if (h->term == g->term && group_freeze_delays(g, h)) return BARRIER_WAIT;
+    if (h->term == g->term)
+        return h->position <= g->shard->applied && h->read_seq <= g->read_confirmed ? BARRIER_READY
+                                                                                    : BARRIER_WAIT;
+    for (int i = 0; i < GROUP_PAST_TERMS; i++)
+        if (g->past_terms[i] && g->past_terms[i]->term == h->term) return past_term_barrier_state(g->node, g->past_terms[i], h);
+    return h->read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
 }
 
-struct hold group_hold(struct group *g, uint64_t saw, bool wrote)
+struct reply_barrier group_barrier(struct group *g, uint64_t seen_position, bool wrote)
 {
-    struct hold h = {.group = g->id, .era = g->era, .position = saw};
+    struct reply_barrier h = {.group = g->id, .term = g->term, .position = seen_position};
     if (wrote) {
         g->dirty = true;
         group_wake(g);
     } else {
         h.read_seq = g->read_open;
-        g->reads_this_turn = true;
+        g->has_unconfirmed_reads = true;
         group_wake(g);
     }
     return h;

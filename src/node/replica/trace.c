@@ -28,7 +28,7 @@ struct timeline *trace_begin(const struct group *g, const struct command *cmd)
     struct node *n = g->node;
     struct timeline *t = mem_zalloc(sizeof *t);
     t->group = g->id;
-    t->brief = txn_is(cmd);
+    t->brief = txn_is_group_command(cmd);
     t->began = io_now(n->io);
     list_push(&n->traces, &t->link);
     return t;
@@ -80,9 +80,9 @@ void trace_synced(struct group *g, uint64_t lsn)
     }
 }
 
-void trace_accepted(struct group *g, uint64_t upto, uint16_t node)
+void trace_accepted(struct group *g, uint64_t position, uint16_t node)
 {
-    TRACES_OF(g->node, g, upto, t)
+    TRACES_OF(g->node, g, position, t)
     {
         if (!t->disk[node]) t->disk[node] = io_now(g->node->io);
     }
@@ -96,9 +96,9 @@ void trace_chosen(struct group *g, uint64_t position)
     }
 }
 
-static void line(struct buf *out, uint64_t began, uint64_t at, const char *what)
+static void put_step(struct buf *out, uint64_t began, uint64_t at, const char *text)
 {
-    if (at) buf_printf(out, "%+8.1f us  %s\n", (double)(at - began) / 1000.0, what);
+    if (at) buf_printf(out, "%+8.1f us  %s\n", (double)(at - began) / 1000.0, text);
 }
 
 /* Of a part of a transaction: what became of its entry, if it has one. Times are us since it was
@@ -108,7 +108,7 @@ static void report_line(struct node *n, const struct timeline *t, struct buf *ou
     if (!t->position) return;
     const char *sign = ": ";
     buf_printf(out, "entry %llu", (unsigned long long)t->position);
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         if (!t->disk[i]) continue;
         buf_printf(out, "%son disk at node %u +%.1f us", sign, i,
                    (double)(t->disk[i] - t->evaluated) / 1000.0);
@@ -129,31 +129,31 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
     }
     snprintf(text, sizeof text, "leader: node %u evaluates the command on its view of group %u",
              n->identity.node, t->group);
-    line(out, t->began, t->evaluated, text);
+    put_step(out, t->began, t->evaluated, text);
     if (!t->position) {
-        line(out, t->began, t->evaluated,
+        put_step(out, t->began, t->evaluated,
              "leader: nothing written; answered under the leader's lease (or a quorum's word), "
              "checked after the read");
         return;
     }
     snprintf(text, sizeof text,
              "leader: proposes the effects as the entry at position %llu, ballot %llu.%u",
-             (unsigned long long)t->position, (unsigned long long)paxos_ballot_round(g->era_ballot),
-             paxos_ballot_replica(g->era_ballot));
-    line(out, t->began, t->appended, text);
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+             (unsigned long long)t->position, (unsigned long long)paxos_ballot_round(g->term_ballot),
+             paxos_ballot_replica(g->term_ballot));
+    put_step(out, t->began, t->appended, text);
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         snprintf(text, sizeof text, "Accept sent to node %u", i);
-        line(out, t->began, t->sent[i], text);
+        put_step(out, t->began, t->sent[i], text);
     }
-    for (uint16_t i = 1; i <= n->node_max; i++) {
+    for (uint16_t i = 1; i <= n->node_id_max; i++) {
         snprintf(text, sizeof text,
                  i == n->identity.node ? "on disk at node %u (the leader itself)"
                                        : "Accepted by node %u: it has it on disk",
                  i);
-        line(out, t->began, t->disk[i], text);
+        put_step(out, t->began, t->disk[i], text);
     }
-    line(out, t->began, t->chosen, "chosen (on disk at a majority) and applied at the leader");
-    line(out, t->began, io_now(n->io), "reply released");
+    put_step(out, t->began, t->chosen, "chosen (on disk at a majority) and applied at the leader");
+    put_step(out, t->began, io_now(n->io), "reply released");
 }
 
 void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply)

@@ -22,27 +22,27 @@ void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes 
     struct group *g = ctx;
     struct txn_id id;
     (void)s;
-    if (g->node->log) log_hurry(g->node->log, g->node->now + HURRY_FOR); /* else it is replayed */
+    if (g->node->wal) wal_suspend_batching(g->node->wal, g->node->now + HURRY_FOR); /* else it is replayed */
     if (!g->prepared_known || !txn_row_id(key, &id)) return;
     struct lock_owner *o = locks_find(&g->prepared, id);
     if (o) locks_drop(&g->prepared, o);
     if (!deleted) prepared_put(g, key, value);
 }
 
-void txn_prepared_forget(struct group *g)
+void txn_prepared_reset(struct group *g)
 {
     locks_clear(&g->prepared);
     g->prepared_known = false;
 }
 
-bool txn_may_read(struct group *g, const struct command *cmd, const struct cmd_args *a)
+bool txn_allows_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a)
 {
-    if (MUTANT(MUTANT_STALE_UNDECIDED)) return true;
+    if (MUTANT(MUTANT_FOLLOWER_READ_IGNORES_PREPARED)) return true;
     if (!g->prepared_known && !shard_txns_each(g->shard, prepared_put, g)) {
-        txn_prepared_forget(g);
+        txn_prepared_reset(g);
         return false;
     }
     g->prepared_known = true;
-    if (cmd->flags & CMD_WALK) return !g->prepared.owners;
+    if (cmd->flags & CMD_SCANS_KEYSPACE) return !g->prepared.owners;
     return txn_admits(&g->prepared, cmd, a, g->node->now);
 }

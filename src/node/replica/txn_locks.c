@@ -8,10 +8,10 @@
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
-#define WALK_WAIT                                                                                  \
+#define SCAN_LOCK_TIMEOUT                                                                                  \
     (200 * MS) /* for all keys of a group, while the writers of others wait for it                 \
                 */
-#define QUIET_TIME (500 * MS)
+#define TXN_PAUSE_DURATION (500 * MS)
 #define RESHAPE_WAIT_MAX                                                                           \
     (10000 * MS)                  /* the deadline of a transaction, unless BEGIN sets another      \
                                    */
@@ -19,8 +19,8 @@
 
 struct txn_id txn_new_id(struct node *n)
 {
-    uint64_t life = n->identity.incarnation & ((1ull << 48) - 1);
-    return (struct txn_id){(uint64_t)n->identity.node << 48 | life, ++n->txn_seq};
+    uint64_t incarnation = n->identity.incarnation & ((1ull << 48) - 1);
+    return (struct txn_id){(uint64_t)n->identity.node << 48 | incarnation, ++n->txn_seq};
 }
 
 /* Later than whatever this node has heard of: clocks may differ by hours, and a node whose clock is
@@ -35,50 +35,50 @@ uint64_t txn_age(struct node *n)
 
 /* ---- around an evaluation ---- */
 
-struct place {
+struct slot_check {
     const struct group *group;
     bool here;
 };
 
-static void look_place(void *ctx, enum lock_mode mode, struct bytes key)
+static void check_slot(void *ctx, enum lock_mode mode, struct bytes key)
 {
-    struct place *p = ctx;
+    struct slot_check *p = ctx;
     p->here &= group_has_slot(p->group, txn_slot(mode, key));
 }
 
 /* What is locked here must be the group's, whatever the coordinator's map said. */
 static bool items_are_here(const struct group *g, struct bytes items)
 {
-    struct place p = {g, locks_items_sound(items)};
-    if (p.here) locks_items(items, look_place, &p);
+    struct slot_check p = {g, locks_items_valid(items)};
+    if (p.here) locks_items(items, check_slot, &p);
     return p.here;
 }
 
 /* What was prepared here may have been answered, although its effects are not done yet: a command
  * that walks over keys waits for all of it, as one that names a key does for who has that locked.
  * It waits for nobody who is prepared later, and nobody waits for it. */
-static bool may_walk(struct group *g, uint64_t came)
+static bool may_scan(struct group *g, uint64_t arrived_at)
 {
-    return MUTANT(MUTANT_WALK_UNDECIDED) || !locks_firm_by(&g->locks, came);
+    return MUTANT(MUTANT_SCAN_IGNORES_PREPARED) || !locks_any_committing_by(&g->locks, arrived_at);
 }
 
 /* Who wants all keys would never find them free where transactions overlap. */
-static void make_way(struct group *g, uint64_t age, bool has)
+static void pause_younger(struct group *g, uint64_t age, bool has)
 {
-    if (g->node->now < g->quiet_until && g->quiet_age < age) return;
-    g->quiet_age = age;
-    g->quiet_until = has ? 0 : g->node->now + QUIET_TIME;
+    if (g->node->now < g->txn_pause_until && g->txn_pause_age < age) return;
+    g->txn_pause_age = age;
+    g->txn_pause_until = has ? 0 : g->node->now + TXN_PAUSE_DURATION;
 }
 
-static bool is_quiet(struct group *g, uint64_t age)
+static bool is_paused(struct group *g, uint64_t age)
 {
-    return g->alone_at || (age > g->quiet_age && !group_due(g, g->quiet_until));
+    return g->reshape_position || (age > g->txn_pause_age && !group_due(g, g->txn_pause_until));
 }
 
-bool txn_lock_more_here(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
+bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
                         struct lock_claim **claim)
 {
-    struct lock_request request = {id, age, items, .holds = true};
+    struct lock_request request = {id, age, items, .acquires = true};
     if (!lock_order_admits_locks(g, &request, claim)) return false;
     if (locks_take(&g->locks, id, age, items, g->node->now) == LOCKS_WAIT) return false;
     lock_order_granted(claim);
@@ -86,27 +86,27 @@ bool txn_lock_more_here(struct group *g, struct txn_id id, uint64_t age, struct 
 }
 
 /* The locks are exclusive even if the command only reads, because it deletes expired keys. */
-struct lock_owner *txn_lock_here(struct group *g, uint64_t age, const struct command *cmd,
+struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct command *cmd,
                                  const struct cmd_args *a, struct lock_claim **claim)
 {
     struct buf items = {0};
-    if (is_quiet(g, age)) return NULL;
+    if (is_paused(g, age)) return NULL;
     if (*claim) age = (*claim)->request.start;
-    if (*claim && !(*claim)->request.holds) lock_order_leave(claim); /* replaced by one for locks */
+    if (*claim && !(*claim)->request.acquires) lock_order_leave(claim); /* replaced by one for locks */
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
     txn_items(cmd, a, LOCK_EXCLUSIVE, &items);
-    (void)txn_lock_more_here(g, id, age, buf_bytes(&items), claim);
+    (void)txn_lock_more_local(g, id, age, buf_bytes(&items), claim);
     buf_deinit(&items);
-    group_busy(g);
+    group_mark_active(g);
     return locks_find(&g->locks, id);
 }
 
 /* txn_admits, in the order of the lock queue. */
-static bool admits_in_turn(struct group *g, const struct command *cmd, const struct cmd_args *a,
+static bool admits_in_order(struct group *g, const struct command *cmd, const struct cmd_args *a,
                            struct lock_claim **claim)
 {
     struct lock_request request;
-    if (!claim || cmd->spread != CMD_SPREAD_NONE)
+    if (!claim || cmd->fanout != CMD_FANOUT_NONE)
         return txn_admits(&g->locks, cmd, a, g->node->now);
     if (cmd->kind != CMD_IS_LOCK) return lock_order_admits_command(g, cmd, a, claim);
     if (!txn_lock_request(&g->locks, a, &request)) return true; /* it is refused */
@@ -118,34 +118,34 @@ static bool admits_in_turn(struct group *g, const struct command *cmd, const str
 }
 
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                 uint64_t came, struct lock_claim **claim)
+                 uint64_t arrived_at, struct lock_claim **claim)
 {
     struct txn_id id = {0};
     if (cmd->kind == CMD_IS_LOCK) {
         if (!txn_get_id(a->v[2], &id) || !items_are_here(g, a->v[9])) return true;
-        if (is_quiet(g, txn_start(a)) && !locks_find(&g->locks, id))
+        if (is_paused(g, txn_start(a)) && !locks_find(&g->locks, id))
             return false; /* (seed 35000739) */
     } else if (claim && *claim && !lock_order_retry(g, *claim)) {
         return false;
-    } else if (!g->locks.owners || MUTANT(MUTANT_TXN_BARLESS)) {
+    } else if (!g->locks.owners || MUTANT(MUTANT_TXN_COMMAND_IGNORES_LOCKS)) {
         return true;
     }
     if (g->locks.newest > g->node->txn_clock) g->node->txn_clock = g->locks.newest;
-    bool only_counts = cmd->spread == CMD_SPREAD_FLUSH && tally_is_mixed(&g->shard->tally);
-    if (cmd->flags & CMD_WALK || only_counts) return may_walk(g, came);
-    bool may = admits_in_turn(g, cmd, a, claim);
-    if (may) group_busy(g);
-    if (cmd->kind == CMD_IS_LOCK && walk_is_page(a->v[5])) {
-        bool late = !may && group_due(g, came + WALK_WAIT);
-        make_way(g, txn_start(a), may || late);
+    bool only_counts = cmd->fanout == CMD_FANOUT_FLUSH && key_counts_is_mixed(&g->shard->key_counts);
+    if (cmd->flags & CMD_SCANS_KEYSPACE || only_counts) return may_scan(g, arrived_at);
+    bool may = admits_in_order(g, cmd, a, claim);
+    if (may) group_mark_active(g);
+    if (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5])) {
+        bool late = !may && group_due(g, arrived_at + SCAN_LOCK_TIMEOUT);
+        pause_younger(g, txn_start(a), may || late);
         if (late && locks_find(&g->locks, id)) locks_drop(&g->locks, locks_find(&g->locks, id));
         may |= late; /* to be told that it has lost */
     }
-    if (!may && cmd->spread != CMD_SPREAD_NONE) (void)txn_quiet(g); /* FLUSHALL: all keys */
+    if (!may && cmd->fanout != CMD_FANOUT_NONE) (void)txn_drain(g); /* FLUSHALL: all keys */
     return may;
 }
 
-void txn_ran(struct group *g, const struct command *cmd, const struct cmd_args *a)
+void txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a)
 {
     struct txn_id id;
     bool one = txn_get_id(a->v[2], &id);
@@ -153,53 +153,53 @@ void txn_ran(struct group *g, const struct command *cmd, const struct cmd_args *
     if (!one || cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET)
         return;
     txn_evaluated(&g->locks, cmd, a, g->node->now);
-    if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE) g->node->seat->txn_ended(g, id);
-    if (cmd->kind != CMD_IS_HOLDS) group_signal(g, CAUSE_LOCK);
+    if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE) g->node->replica_hooks->txn_ended(g, id);
+    if (cmd->kind != CMD_IS_HOLDS) group_signal(g, WAIT_LOCK);
 }
 
 /* Who is not prepared yet must try again: it may itself wait for one that this keeps out. */
-bool txn_quiet(struct group *g)
+bool txn_drain(struct group *g)
 {
     struct lock_owner *next;
-    g->quiet_until = g->node->now + QUIET_TIME;
-    g->quiet_age = 0;
-    group_busy(g);
+    g->txn_pause_until = g->node->now + TXN_PAUSE_DURATION;
+    g->txn_pause_age = 0;
+    group_mark_active(g);
     for (struct lock_owner *o = g->locks.first; o; o = next) {
         next = o->next;
         if (o->state == LOCK_OPEN) locks_drop(&g->locks, o);
     }
-    return !g->locks.owners || MUTANT(MUTANT_TXN_SPLIT);
+    return !g->locks.owners || MUTANT(MUTANT_TXN_SPLIT_IGNORES_PREPARED);
 }
 
 /* A transaction that one split aborts keeps its age, so every later split waits for it. */
-bool txn_quiet_in_turn(struct group *g)
+bool txn_drain_for_reshape(struct group *g)
 {
     struct node *n = g->node;
     struct reshape_wait *w = &g->reshape;
-    if (!w->age || n->now - w->asked_at > RESHAPE_LAPSE) {
+    if (!w->age || n->now - w->requested_at > RESHAPE_LAPSE) {
         if (g->locks.newest > n->txn_clock) n->txn_clock = g->locks.newest;
         *w = (struct reshape_wait){.age = txn_age(n), .since = n->now};
     }
-    w->asked_at = n->now;
+    w->requested_at = n->now;
     bool waits = n->now - w->since < RESHAPE_WAIT_MAX && !MUTANT(MUTANT_LOCK_SPLIT_FIRST);
     for (const struct lock_owner *o = g->locks.first; o && waits; o = o->next)
         if (o->state == LOCK_OPEN && o->start < w->age) return false;
-    return txn_quiet(g);
+    return txn_drain(g);
 }
 
-void txn_quiet_end(struct group *g)
+void txn_drain_end(struct group *g)
 {
     if (MUTANT(MUTANT_LOCK_SPLIT_FIRST)) return;
     g->reshape.age = 0;
-    g->quiet_until = 0;
-    group_signal(g, CAUSE_LOCK);
+    g->txn_pause_until = 0;
+    group_signal(g, WAIT_LOCK);
 }
 
 /* A group that is sealed had nobody prepared or decided, nor ever will: that it can say. */
-bool txn_answers_sealed(const struct group *g, const struct command *cmd)
+bool txn_allowed_when_sealed(const struct group *g, const struct command *cmd)
 {
-    bool asks = txn_is(cmd) && cmd->kind != CMD_IS_LOCK && !g->locks.owners;
-    return asks && group_serves(g) && !paxos_transferring(g->px);
+    bool applies = txn_is_group_command(cmd) && cmd->kind != CMD_IS_LOCK && !g->locks.owners;
+    return applies && group_serves(g) && !paxos_transferring(g->px);
 }
 
 /* ---- leaderships ---- */
@@ -209,23 +209,23 @@ static void restore(void *ctx, struct bytes key, struct bytes value)
     struct group *g = ctx;
     struct txn_record r;
     struct txn_id id;
-    bool sound = txn_row_id(key, &id) && txn_record_get(value, &r);
-    ASSERT(sound);
+    bool valid = txn_row_id(key, &id) && txn_record_get(value, &r);
+    ASSERT(valid);
     enum lock_state state = r.state == TXN_PREPARED ? LOCK_PREPARED : LOCK_DECIDED;
     (void)locks_restore(&g->locks, id, r.start, state, r.items, value, g->node->now);
 }
 
 /* No two leaderships give the same tokens: an owner's is of the one that began it (G1). */
-bool txn_era_begin(struct group *g)
+bool txn_term_begin(struct group *g)
 {
     locks_clear(&g->locks);
-    txn_prepared_forget(g);
-    if (!MUTANT(MUTANT_TXN_TOKEN)) g->locks.tokens = hash_mix(g->era_ballot) >> 1;
-    txn_quiet_end(g);
-    return MUTANT(MUTANT_TXN_UNLOCKED) || shard_txns_each(g->shard, restore, g);
+    txn_prepared_reset(g);
+    if (!MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) g->locks.tokens = hash_mix(g->term_ballot) >> 1;
+    txn_drain_end(g);
+    return MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED) || shard_txns_each(g->shard, restore, g);
 }
 
-void txn_era_end(struct group *g)
+void txn_term_end(struct group *g)
 {
     locks_clear(&g->locks);
 }

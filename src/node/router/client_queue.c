@@ -5,90 +5,90 @@
 
 #include <stdio.h>
 
-#define CLIENT_ANSWERS_MAX 4096         /* in flight on one connection, before its input waits */
-#define CLIENT_REPLIES_MAX IO_OUT_HIGH  /* bytes, but for the last of them */
-#define CLIENT_ASYNC_MAX   (8u << 20)   /* bytes of arguments that its requests hold */
-#define ROOM_MIN           1024u        /* for a reply; so some 1000 of a client are under way */
-#define ROOM_MAX           (256u << 10) /* without asking: larger ones come one by one (flow_control.c) */
+#define CLIENT_QUEUED_REPLIES_MAX 4096         /* in flight on one connection, before its input waits */
+#define CLIENT_REPLY_BYTES_MAX IO_OUT_HIGH  /* bytes, but for the last of them */
+#define CLIENT_REQUEST_BYTES_MAX   (8u << 20)   /* bytes of arguments that its requests hold */
+#define REPLY_CREDIT_MIN           1024u        /* for a reply; so some 1000 of a client are under way */
+#define REPLY_CREDIT_MAX           (256u << 10) /* without asking: larger ones come one by one (flow_control.c) */
 
-#define SLOW_WORDS 32 /* of a command, and bytes of each, that are kept, as in Redis; */
-#define SLOW_WORD  128
-#define SLOW_PENDING                                                                               \
+#define SLOWLOG_ARGS_MAX 32 /* of a command, and bytes of each, that are kept, as in Redis; */
+#define SLOWLOG_ARG_BYTES_MAX  128
+#define SLOWLOG_PENDING_BYTES_MAX                                                                               \
     (64u << 10) /* ... for answers of one client that are under way: then only names */
 
-static void put_shown(struct buf *out, const struct command *cmd, const struct cmd_args *args)
+static void put_slowlog_args(struct buf *out, const struct command *cmd, const struct cmd_args *args)
 {
-    uint32_t words = args->count < SLOW_WORDS ? args->count : SLOW_WORDS;
-    for (uint32_t i = 0; i < words; i++) {
-        struct bytes word = cmd->flags & CMD_SECRET ? needs_shown(cmd, args, i) : args->v[i];
-        bool cut = word.size > SLOW_WORD, last = i == SLOW_WORDS - 1 && args->count > SLOW_WORDS;
+    uint32_t count = args->count < SLOWLOG_ARGS_MAX ? args->count : SLOWLOG_ARGS_MAX;
+    for (uint32_t i = 0; i < count; i++) {
+        struct bytes arg = cmd->flags & CMD_SECRET ? acl_redact_argument(cmd, args, i) : args->v[i];
+        bool truncated = arg.size > SLOWLOG_ARG_BYTES_MAX, last = i == SLOWLOG_ARGS_MAX - 1 && args->count > SLOWLOG_ARGS_MAX;
         char more[64];
         if (last) {
             int size = snprintf(more, sizeof more, "... (%u more arguments)", args->count - i);
             buf_blob(out, bytes_of(more, (size_t)size));
-        } else if (cut) {
-            int size = snprintf(more, sizeof more, "... (%zu more bytes)", word.size - SLOW_WORD);
-            buf_varint(out, SLOW_WORD + (size_t)size);
-            buf_append(out, word.data, SLOW_WORD);
+        } else if (truncated) {
+            int size = snprintf(more, sizeof more, "... (%zu more bytes)", arg.size - SLOWLOG_ARG_BYTES_MAX);
+            buf_varint(out, SLOWLOG_ARG_BYTES_MAX + (size_t)size);
+            buf_append(out, arg.data, SLOWLOG_ARG_BYTES_MAX);
             buf_append(out, more, (size_t)size);
         } else {
-            buf_blob(out, word);
+            buf_blob(out, arg);
         }
     }
 }
 
-static void keep_words(struct client *c, struct answer *a)
+static void save_args(struct client *c, struct queued_reply *a)
 {
-    size_t before = c->said.size;
-    if (!a->command || c->node->slow_micros < 0 || before - c->said_at > SLOW_PENDING) return;
-    put_shown(&c->said, a->command, &(struct cmd_args){c->args.v, c->args.count});
-    a->said_size = (uint32_t)(c->said.size - before);
+    size_t before = c->args_buf.size;
+    if (!a->command || c->node->slow_micros < 0 || before - c->args_buf_at > SLOWLOG_PENDING_BYTES_MAX) return;
+    put_slowlog_args(&c->args_buf, a->command, &(struct cmd_args){c->args.v, c->args.count});
+    a->args_size = (uint32_t)(c->args_buf.size - before);
 }
 
 /* Of an answer that `ran`, whose words begin there. Their array is in `storage`. */
-static struct cmd_args words_at(const struct client *c, const struct answer *a, size_t at,
+static struct cmd_args saved_args_at(const struct client *c, const struct queued_reply *a, size_t at,
                                 struct buf *storage)
 {
-    struct reader r = reader_of(bytes_of(c->said.data + at, a->said_size));
+    struct reader r = reader_of(bytes_of(c->args_buf.data + at, a->args_size));
     uint32_t count = 0;
-    for (buf_clear(storage); reader_left(&r); count++) {
-        struct bytes word = reader_blob(&r);
-        buf_append(storage, &word, sizeof word);
+    for (buf_clear(storage); reader_remaining(&r); count++) {
+        struct bytes arg = reader_blob(&r);
+        buf_append(storage, &arg, sizeof arg);
     }
     return (struct cmd_args){(struct bytes *)(void *)storage->data, count};
 }
 
-void client_put_words(const struct client *c, struct buf *out)
+void client_put_slowlog_args(const struct client *c, struct buf *out)
 {
-    const struct answer *a = client_answer_at(c, 0);
+    const struct queued_reply *a = client_reply_at(c, 0);
     if (!a->command) return;
-    if (a->ran == a->command) {
+    if (a->evaluated_command == a->command) {
         struct buf storage = {0};
-        struct cmd_args words = words_at(c, a, c->said_at, &storage);
-        put_shown(out, a->ran, &words);
+        struct cmd_args args = saved_args_at(c, a, c->args_buf_at, &storage);
+        put_slowlog_args(out, a->evaluated_command, &args);
         buf_deinit(&storage);
-    } else if (a->ran || !a->said_size) {
+    } else if (a->evaluated_command || !a->args_size) {
         buf_blob(out, bytes_str(a->command->name));
     } else {
-        buf_append(out, c->said.data + c->said_at, a->said_size);
+        buf_append(out, c->args_buf.data + c->args_buf_at, a->args_size);
     }
 }
 
-static struct answer *answer_add(struct client *c)
+static struct queued_reply *reply_add(struct client *c)
 {
-    if (c->answer_count == c->answer_capacity) {
-        uint32_t capacity = c->answer_capacity ? 2 * c->answer_capacity : 8;
-        struct answer *bigger = mem_alloc(capacity * sizeof *bigger);
-        for (uint32_t i = 0; i < c->answer_count; i++)
-            bigger[i] = c->answers[(c->answer_head + i) & (c->answer_capacity - 1)];
-        mem_free(c->answers);
-        c->answers = bigger;
-        c->answer_head = 0;
-        c->answer_capacity = capacity;
+    if (c->reply_count == c->reply_capacity) {
+        uint32_t capacity = c->reply_capacity ? 2 * c->reply_capacity : 8;
+        struct queued_reply *bigger = mem_alloc(capacity * sizeof *bigger);
+        for (uint32_t i = 0; i < c->reply_count; i++)
+            bigger[i] = c->replies[(c->reply_head + i) & (c->reply_capacity - 1)];
+        mem_free(c->replies);
+        c->replies = bigger;
+        c->reply_head = 0;
+        c->reply_capacity = capacity;
     }
-    if (c->answer_count == 0) list_push(&c->node->waiting, &c->waiting);
-    c->node->advanced = true;
-    return &c->answers[(c->answer_head + c->answer_count++) & (c->answer_capacity - 1)];
+    if (c->reply_count == 0) list_push(&c->node->clients_with_replies, &c->waiting);
+    c->node->replies_ready = true;
+    return &c->replies[(c->reply_head + c->reply_count++) & (c->reply_capacity - 1)];
 }
 
 /* Is the command now answered to be silent? Its effects happen, its reply does not leave. */
@@ -100,53 +100,53 @@ static bool reply_silent(struct client *c)
     return mode != CLIENT_REPLY_ON;
 }
 
-static struct answer *answer_held(struct client *c, struct hold hold, size_t held_before)
+static struct queued_reply *reply_add_buffered(struct client *c, struct reply_barrier barrier, size_t reply_start)
 {
     bool silent = reply_silent(c);
-    if (silent) c->held.size = held_before;
-    ASSERT(c->held.size - held_before <= UINT32_MAX);
-    struct answer *a = answer_add(c);
-    *a = (struct answer){.hold = hold,
-                         .size = (uint32_t)(c->held.size - held_before),
+    if (silent) c->reply_buf.size = reply_start;
+    ASSERT(c->reply_buf.size - reply_start <= UINT32_MAX);
+    struct queued_reply *a = reply_add(c);
+    *a = (struct queued_reply){.barrier = barrier,
+                         .size = (uint32_t)(c->reply_buf.size - reply_start),
                          .silent = silent,
                          .began = c->node->now,
                          .command = c->last_command};
     return a;
 }
 
-void client_answer(struct client *c, struct hold hold, size_t held_before)
+void client_queue_reply(struct client *c, struct reply_barrier barrier, size_t reply_start)
 {
-    keep_words(c, answer_held(c, hold, held_before));
+    save_args(c, reply_add_buffered(c, barrier, reply_start));
 }
 
-void client_answer_ran(struct client *c, struct hold hold, size_t held_before,
+void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size_t reply_start,
                        const struct command *cmd, const struct cmd_args *args, int32_t slot)
 {
-    struct answer *a = answer_held(c, hold, held_before);
-    size_t before = c->said.size;
-    for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->said, args->v[i]);
-    a->said_size = (uint32_t)(c->said.size - before);
-    a->ran = cmd;
+    struct queued_reply *a = reply_add_buffered(c, barrier, reply_start);
+    size_t before = c->args_buf.size;
+    for (uint32_t i = 0; i < args->count; i++) buf_blob(&c->args_buf, args->v[i]);
+    a->args_size = (uint32_t)(c->args_buf.size - before);
+    a->evaluated_command = cmd;
     a->version = c->version;
     a->db = c->db;
-    a->ticket = c->ticket;
+    a->user_id = c->user_id;
     a->slot = (int16_t)slot;
 }
 
-void client_tell(struct client *c, struct bytes push)
+void client_push(struct client *c, struct bytes push)
 {
-    if (c->answer_seq >= c->pushes_after) return buf_append_bytes(io_conn_out(c->conn), push);
-    buf_append_bytes(&c->held, push);
-    *answer_add(c) =
-        (struct answer){.hold = HOLD_NONE, .size = (uint32_t)push.size, .began = c->node->now};
-    c->pushes_after = c->answer_seq + c->answer_count;
+    if (c->reply_seq >= c->pushes_after) return buf_append_bytes(io_conn_out(c->conn), push);
+    buf_append_bytes(&c->reply_buf, push);
+    *reply_add(c) =
+        (struct queued_reply){.barrier = BARRIER_NONE, .size = (uint32_t)push.size, .began = c->node->now};
+    c->pushes_after = c->reply_seq + c->reply_count;
 }
 
 /* By those that came before, so that most replies fit. */
-static size_t room_for(const struct client *c)
+static size_t initial_credit(const struct client *c)
 {
-    size_t room = c->reply_expected + c->reply_expected / 4;
-    return room < ROOM_MIN ? ROOM_MIN : room > ROOM_MAX ? ROOM_MAX : room;
+    size_t credit = c->reply_expected + c->reply_expected / 4;
+    return credit < REPLY_CREDIT_MIN ? REPLY_CREDIT_MIN : credit > REPLY_CREDIT_MAX ? REPLY_CREDIT_MAX : credit;
 }
 
 /* For its i-th answer. */
@@ -154,94 +154,94 @@ static struct request *request_for(struct client *c, uint32_t i)
 {
     struct request *r = request_new(c->node);
     r->client = c;
-    r->seq = c->answer_seq + i;
+    r->seq = c->reply_seq + i;
     r->version = c->version;
     r->db = c->db;
-    r->ticket = c->ticket;
-    c->async++;
-    r->room = room_for(c);
-    client_reserve(r, r->room);
+    r->user_id = c->user_id;
+    c->request_count++;
+    r->reply_credit = initial_credit(c);
+    client_reserve_reply(r, r->reply_credit);
     return r;
 }
 
-struct request *client_request(struct client *c)
+struct request *client_queue_request(struct client *c)
 {
     struct node *n = c->node;
-    struct request *r = request_for(c, c->answer_count);
-    struct answer *a = answer_add(c);
-    *a = (struct answer){.hold = HOLD_NONE,
+    struct request *r = request_for(c, c->reply_count);
+    struct queued_reply *a = reply_add(c);
+    *a = (struct queued_reply){.barrier = BARRIER_NONE,
                          .silent = reply_silent(c),
                          .began = n->now,
                          .command = c->last_command,
                          .request = r};
-    keep_words(c, a);
+    save_args(c, a);
     return r;
 }
 
 /* Answers before this one cannot be sent again: what stands behind them is of several groups, or
  * may wait for ever, and has not waited for them. */
-static uint32_t first_to_rescue(const struct client *c)
+static uint32_t first_resendable(const struct client *c)
 {
-    for (uint32_t i = c->answer_count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
-        const struct request *r = client_answer_at(c, i - 1)->request;
+    for (uint32_t i = c->reply_count; i && !MUTANT(MUTANT_RESENT_LATE); i--) {
+        const struct request *r = client_reply_at(c, i - 1)->request;
         if (!r || r->command->flags & CMD_PUBLISH) continue;
-        if (r->group == UINT32_MAX || r->command->awaits) return i;
+        if (r->group == UINT32_MAX || r->command->blocks_on) return i;
     }
     return 0;
 }
 
-void client_rescue(struct client *c)
+void client_requeue_lost(struct client *c)
 {
     struct node *n = c->node;
-    if (c->eras_ended == n->eras_ended) return;
-    c->eras_ended = n->eras_ended;
+    if (c->terms_ended == n->terms_ended) return;
+    c->terms_ended = n->terms_ended;
     struct buf storage = {0};
-    size_t held_at = c->held_at, said_at = c->said_at;
-    for (uint32_t i = 0, first = first_to_rescue(c); i < c->answer_count; i++) {
-        struct answer *a = client_answer_at(c, i);
-        if (i >= first && a->ran && !a->request && a->hold.era != n->group[a->hold.group]->era) {
-            struct cmd_args words = words_at(c, a, said_at, &storage);
+    size_t reply_buf_at = c->reply_buf_at, args_buf_at = c->args_buf_at;
+    for (uint32_t i = 0, first = first_resendable(c); i < c->reply_count; i++) {
+        struct queued_reply *a = client_reply_at(c, i);
+        if (i >= first && a->evaluated_command && !a->request && a->barrier.term != n->group[a->barrier.group]->term) {
+            struct cmd_args args = saved_args_at(c, a, args_buf_at, &storage);
             struct request *r = a->request = request_for(c, i);
-            request_take(r, a->ran, &words, a->version);
-            buf_append(&r->reply, c->held.data + held_at, a->size);
-            request_until(r, a->began + REQUEST_DEADLINE);
+            request_set_command(r, a->evaluated_command, &args, a->version);
+            buf_append(&r->reply, c->reply_buf.data + reply_buf_at, a->size);
+            request_set_deadline(r, a->began + REQUEST_DEADLINE);
             if (!MUTANT(MUTANT_DB_RESENT)) r->db = a->db;
-            r->ticket = a->ticket;
-            r->group = a->hold.group;
-            r->hold = a->hold;
+            r->user_id = a->user_id;
+            r->group = a->barrier.group;
+            r->barrier = a->barrier;
             r->keyed = a->slot >= 0;
             r->slot = (uint16_t)a->slot;
-            r->sent = n->advanced = true;
-            c->async_epoch = 0; /* nothing overtakes it */
+            r->sent = n->replies_ready = true;
+            c->request_epoch = 0; /* nothing overtakes it */
             request_evaluated(r);
         }
-        held_at += a->size;
-        said_at += a->said_size;
+        reply_buf_at += a->size;
+        args_buf_at += a->args_size;
     }
     buf_deinit(&storage);
 }
 
-void client_begins_again(struct client *c, const struct request *r)
+void client_restart_timing(struct client *c, const struct request *r)
 {
-    uint32_t at = c->answer_head + (uint32_t)(r->seq - c->answer_seq);
-    c->answers[at & (c->answer_capacity - 1)].began = c->node->now;
+    uint32_t at = c->reply_head + (uint32_t)(r->seq - c->reply_seq);
+    c->replies[at & (c->reply_capacity - 1)].began = c->node->now;
 }
 
-void client_hold_bytes(struct client *c, struct request *r, size_t bytes)
+void client_charge_bytes(struct client *c, struct request *r, size_t bytes)
 {
-    c->async_bytes += bytes;
-    r->counted += bytes;
+    c->request_bytes += bytes;
+    r->charged_bytes += bytes;
 }
 
-void client_reserve(struct request *r, size_t bytes)
+void client_reserve_reply(struct request *r, size_t bytes)
 {
     if (!r->client) return;
-    ASSERT(r->client->reserved >= r->reserved);
-    r->client->reserved += bytes - r->reserved;
-    r->reserved = bytes;
+    ASSERT(r->client->reserved_bytes >= r->reserved_bytes);
+    r->client->reserved_bytes += bytes - r->reserved_bytes;
+    r->reserved_bytes = bytes;
 }
 
-void client_wrote(struct client *c, uint32_t group)
+void client_note_write(struct client *c, uint32_t group)
 {
     uint32_t words = group / 64 + 1;
     if (words > c->written_words) {
@@ -253,101 +253,101 @@ void client_wrote(struct client *c, uint32_t group)
 }
 
 /* Do as many replies wait for it, or are on their way, as may? */
-bool client_has_enough(const struct client *c)
+bool client_reply_buffer_full(const struct client *c)
 {
-    size_t replies = c->held.size - c->held_at + c->reserved + io_conn_backlog(c->conn);
-    return replies > CLIENT_REPLIES_MAX;
+    size_t replies = c->reply_buf.size - c->reply_buf_at + c->reserved_bytes + io_conn_backlog(c->conn);
+    return replies > CLIENT_REPLY_BYTES_MAX;
 }
 
 size_t client_in_flight(const struct client *c)
 {
-    return c->async_bytes + c->said.size - c->said_at + c->held.size - c->held_at + c->reserved +
+    return c->request_bytes + c->args_buf.size - c->args_buf_at + c->reply_buf.size - c->reply_buf_at + c->reserved_bytes +
            io_conn_backlog(c->conn);
 }
 
 bool client_must_pause(const struct client *c)
 {
-    return c->barrier || c->stalled || c->fenced || c->closing ||
-           c->answer_count >= CLIENT_ANSWERS_MAX || client_has_enough(c) ||
-           c->async_bytes + c->said.size - c->said_at > CLIENT_ASYNC_MAX;
+    return c->pipeline_blocker || c->stalled || c->fenced || c->closing ||
+           c->reply_count >= CLIENT_QUEUED_REPLIES_MAX || client_reply_buffer_full(c) ||
+           c->request_bytes + c->args_buf.size - c->args_buf_at > CLIENT_REQUEST_BYTES_MAX;
 }
 
 const struct request *client_first_request(const struct client *c)
 {
-    return c->answer_count ? c->answers[c->answer_head].request : NULL;
+    return c->reply_count ? c->replies[c->reply_head].request : NULL;
 }
 
-bool client_lags(const struct client *c)
+bool client_is_slow_reader(const struct client *c)
 {
     const struct request *r = client_first_request(c);
-    return io_conn_backlog(c->conn) > IO_OUT_HIGH || (r && r->wanted);
+    return io_conn_backlog(c->conn) > IO_OUT_HIGH || (r && r->credit_needed);
 }
 
-bool client_awaits(const struct client *c, const struct request *r)
+bool client_is_next_reply(const struct client *c, const struct request *r)
 {
     return client_first_request(c) == r && io_conn_backlog(c->conn) <= IO_OUT_HIGH;
 }
 
-bool client_takes(const struct client *c, const struct request *r)
+bool client_can_take_reply(const struct client *c, const struct request *r)
 {
-    return !client_has_enough(c) || client_awaits(c, r);
+    return !client_reply_buffer_full(c) || client_is_next_reply(c, r);
 }
 
-void client_pause(struct client *c)
+void client_update_pause(struct client *c)
 {
     /* Pausing keeps a half-closed connection open until its outstanding replies are sent. */
-    bool lingers = c->conn->ended && c->answer_count && !MUTANT(MUTANT_BLOCK_HALF_CLOSE);
+    bool lingers = c->conn->ended && c->reply_count && !MUTANT(MUTANT_BLOCK_HALF_CLOSE);
     bool pause = lingers || client_must_pause(c);
     if (pause == c->paused) return;
     c->paused = pause;
     io_conn_pause(c->conn, pause);
 }
 
-void client_unblock(struct client *c)
+void client_resume_pipeline(struct client *c)
 {
-    c->barrier = NULL;
-    client_pause(c);
+    c->pipeline_blocker = NULL;
+    client_update_pause(c);
 }
 
 /* ---- what a READONLY client has seen ---- */
 
-static struct seen *seen_of(struct client *c, uint32_t group)
+static struct read_floor *read_floor_of(struct client *c, uint32_t group)
 {
-    if (group >= c->seen_groups) {
+    if (group >= c->read_floor_count) {
         uint32_t groups = c->node->group_count;
         ASSERT(group < groups);
-        c->seen = mem_realloc(c->seen, groups * sizeof *c->seen);
-        memset(c->seen + c->seen_groups, 0, (groups - c->seen_groups) * sizeof *c->seen);
-        c->seen_groups = groups;
+        c->read_floors = mem_realloc(c->read_floors, groups * sizeof *c->read_floors);
+        memset(c->read_floors + c->read_floor_count, 0, (groups - c->read_floor_count) * sizeof *c->read_floors);
+        c->read_floor_count = groups;
     }
-    return &c->seen[group];
+    return &c->read_floors[group];
 }
 
 /* What it did before it said so was not noted: it may be all that anybody was told here. */
-void client_reads_only(struct client *c)
+void client_set_readonly(struct client *c)
 {
     struct node *n = c->node;
     c->readonly = true;
-    if (c->seen) return;
+    if (c->read_floors) return;
     for (uint32_t i = 0; i < n->group_count; i++)
-        *seen_of(c, i) = (struct seen){n->group[i]->told, c->answer_seq + c->answer_count};
+        *read_floor_of(c, i) = (struct read_floor){n->group[i]->seen_position, c->reply_seq + c->reply_count};
 }
 
-void client_saw(struct client *c, uint32_t group, uint64_t upto)
+void client_raise_read_floor(struct client *c, uint32_t group, uint64_t visible_position)
 {
-    if (!c->seen || group >= c->node->group_count) return;
-    struct seen *s = seen_of(c, group);
-    if (upto > s->upto) s->upto = upto;
+    if (!c->read_floors || group >= c->node->group_count) return;
+    struct read_floor *s = read_floor_of(c, group);
+    if (visible_position > s->position) s->position = visible_position;
 }
 
-void client_asked(struct client *c, uint32_t group)
+void client_note_pending_group(struct client *c, uint32_t group)
 {
-    if (c->seen) seen_of(c, group)->asked = c->answer_seq + c->answer_count;
+    if (c->read_floors) read_floor_of(c, group)->after_reply_seq = c->reply_seq + c->reply_count;
 }
 
-bool client_may_read(struct client *c, const struct group *g)
+bool client_may_follower_read(struct client *c, const struct group *g)
 {
-    const struct seen *s = seen_of(c, g->id);
-    return MUTANT(MUTANT_STALE_FORGETS) ||
-           (s->asked <= c->answer_seq && s->upto <= g->shard->applied);
+    const struct read_floor *s = read_floor_of(c, g->id);
+    return MUTANT(MUTANT_FOLLOWER_READ_IGNORES_SESSION) ||
+           (s->after_reply_seq <= c->reply_seq && s->position <= g->shard->applied);
 }

@@ -12,26 +12,26 @@
 #include <stdio.h>
 
 #define PAGE_BYTES (1u << 20)  /* of SCAN: no other group is asked for more */
-#define PART_ROOM  (16u << 10) /* for a group's reply; a larger one comes when it is asked for */
+#define CHILD_REPLY_CREDIT  (16u << 10) /* for a group's reply; a larger one comes when it is asked for */
 
 static void parent_finish(struct request *p);
 
 /* Groups that have slots: those of the map, and one that was just born here; but for one that was
  * just taken over here. */
-bool spread_counts(const struct group *g)
+bool fanout_includes(const struct group *g)
 {
-    if (g->heir || ring_is_merged_away(&g->row)) return false;
+    if (g->merged_into || ring_is_merged_away(&g->row)) return false;
     return g->row.state == RING_GROUP_SERVING || (g->shard && g->slot_lo < g->slot_hi);
 }
 
 static struct request *child_new(struct request *parent, const struct cmd_args *a, uint32_t group)
 {
-    struct request *r = call_part(parent, parent->command, a, group);
-    if (parent->client) r->room = PART_ROOM;
+    struct request *r = router_send_child(parent, parent->command, a, group);
+    if (parent->client) r->reply_credit = CHILD_REPLY_CREDIT;
     return r;
 }
 
-struct request *spread_child(struct request *parent, uint32_t group, uint16_t slot_lo,
+struct request *fanout_child(struct request *parent, uint32_t group, uint16_t slot_lo,
                              uint16_t slot_hi)
 {
     struct request *r = child_new(parent, &parent->args, group);
@@ -50,30 +50,30 @@ static uint16_t range_end(const struct node *n, uint16_t slot, uint16_t most)
 }
 
 /* Is it another node's to answer for? */
-static bool is_others(const struct request *parent, uint32_t group)
+static bool belongs_to_other_master(const struct request *parent, uint32_t group)
 {
     const struct node *n = parent->node;
-    return n->config.redirect && !parent->writes && !group_is_mine(n->group[group]);
+    return n->config.redirect && !parent->writes && !group_master_is_local(n->group[group]);
 }
 
 /* Every slot is some child's: groups may split and merge meanwhile. */
-static void spread_over(struct request *parent, uint16_t slot_lo, uint16_t slot_hi)
+static void fanout_slots(struct request *parent, uint16_t slot_lo, uint16_t slot_hi)
 {
     struct node *n = parent->node;
     for (uint16_t end; slot_lo < slot_hi; slot_lo = end) {
         uint32_t group = n->slot_group[slot_lo];
         end = range_end(n, slot_lo, slot_hi);
-        if (is_others(parent, group)) continue;
-        if (parent->writes && parent->client) client_wrote(parent->client, group);
-        (void)spread_child(parent, group, slot_lo, end);
+        if (belongs_to_other_master(parent, group)) continue;
+        if (parent->writes && parent->client) client_note_write(parent->client, group);
+        (void)fanout_child(parent, group, slot_lo, end);
     }
 }
 
-void spread_narrow(struct request *child)
+void fanout_narrow(struct request *child)
 {
     uint16_t end = range_end(child->node, child->slot, child->slot_hi), rest = child->slot_hi;
     child->slot_hi = end;
-    spread_over(child->parent, end, rest);
+    fanout_slots(child->parent, end, rest);
 }
 
 /* ---- SCAN ----
@@ -82,15 +82,15 @@ void spread_narrow(struct request *child)
  * and a walk over many small groups would need as many calls. */
 
 /* Asks the group that has `place` for what is left of COUNT (the last one counts). */
-static void scan_ask(struct request *p, uint16_t slot)
+static void scan_send(struct request *p, uint16_t slot)
 {
     uint32_t count = p->args.count + 2;
     struct bytes *v = mem_alloc(count * sizeof *v);
-    char place[24], left[24];
-    (void)snprintf(place, sizeof place, "%llu", (unsigned long long)p->place);
+    char cursor[24], left[24];
+    (void)snprintf(cursor, sizeof cursor, "%llu", (unsigned long long)p->cursor);
     (void)snprintf(left, sizeof left, "%llu", (unsigned long long)p->items);
     memcpy(v, p->args.v, p->args.count * sizeof *v);
-    v[1] = bytes_str(place);
+    v[1] = bytes_str(cursor);
     v[count - 2] = BYTES("COUNT");
     v[count - 1] = bytes_str(left);
 
@@ -103,15 +103,15 @@ static void scan_ask(struct request *p, uint16_t slot)
 static void scan_next(struct request *p)
 {
     const struct node *n = p->node;
-    uint16_t slot = (uint16_t)(p->place >> SCAN_HASH_BITS);
-    while (slot < SLOT_COUNT && is_others(p, n->slot_group[slot])) {
+    uint16_t slot = (uint16_t)(p->cursor >> SCAN_HASH_BITS);
+    while (slot < SLOT_COUNT && belongs_to_other_master(p, n->slot_group[slot])) {
         slot = range_end(n, slot, SLOT_COUNT);
-        p->place = scan_slot_place(slot);
+        p->cursor = scan_slot_cursor(slot);
     }
     if (slot < SLOT_COUNT) {
-        scan_ask(p, slot);
+        scan_send(p, slot);
     } else {
-        p->place = 0;
+        p->cursor = 0;
         parent_finish(p);
     }
 }
@@ -120,7 +120,7 @@ static void scan_begin(struct request *p)
 {
     struct scan_options options;
     struct reply out = {&p->reply, p->version};
-    if (!scan_cursor_parse(p->args.v[1], &p->place, &out) ||
+    if (!scan_cursor_parse(p->args.v[1], &p->cursor, &out) ||
         !scan_options_parse(&options, &p->args, 2, OBJECT_NONE, &out)) {
         request_done(p);
         return;
@@ -130,15 +130,15 @@ static void scan_begin(struct request *p)
 }
 
 /* Adds what a group gave (redis/command/scan.c). Where one cannot be asked the page ends before it. */
-static void scan_add(struct request *p, struct outcome got)
+static void scan_add(struct request *p, struct parsed_reply got)
 {
-    struct outcome place, looked, keys;
-    if (!outcome_next(&got, &place) || !outcome_next(&got, &looked) || !outcome_next(&got, &keys)) {
+    struct parsed_reply cursor, examined, keys;
+    if (!reply_parse_next(&got, &cursor) || !reply_parse_next(&got, &examined) || !reply_parse_next(&got, &keys)) {
         p->items = 0;
         return;
     }
-    p->place = (uint64_t)place.number;
-    p->items -= (uint64_t)looked.number < p->items ? (uint64_t)looked.number : p->items;
+    p->cursor = (uint64_t)cursor.number;
+    p->items -= (uint64_t)examined.number < p->items ? (uint64_t)examined.number : p->items;
     p->sum += keys.number;
     buf_append_bytes(&p->reply, keys.bytes);
     if (p->reply.size >= PAGE_BYTES) p->items = 0;
@@ -146,27 +146,27 @@ static void scan_add(struct request *p, struct outcome got)
 
 /* ---- DELMATCH and FLUSHDB ---- */
 
-static void delete_ask(struct request *p, const char *name, struct bytes *v, uint32_t count,
+static void delete_send(struct request *p, const char *name, struct bytes *v, uint32_t count,
                        uint16_t slot)
 {
     v[0] = bytes_str(name);
     struct request *r =
-        call_part(p, command_named(name), &(struct cmd_args){v, count}, p->node->slot_group[slot]);
+        router_send_child(p, command_named(name), &(struct cmd_args){v, count}, p->node->slot_group[slot]);
     r->keyed = true;
     r->slot = slot;
-    if (r->writes && p->client) client_wrote(p->client, r->group);
+    if (r->writes && p->client) client_note_write(p->client, r->group);
 }
 
 static void delete_scan(struct request *p)
 {
-    char place[REPLY_I64_MAX];
+    char cursor[REPLY_I64_MAX];
     struct bytes v[] = {{0},
-                        bytes_of(place, reply_format_i64(place, (int64_t)p->place)),
+                        bytes_of(cursor, reply_format_i64(cursor, (int64_t)p->cursor)),
                         BYTES("MATCH"),
-                        p->command->spread == CMD_SPREAD_FLUSH ? BYTES("*") : p->args.v[1],
+                        p->command->fanout == CMD_FANOUT_FLUSH ? BYTES("*") : p->args.v[1],
                         BYTES("COUNT"),
                         BYTES("500")};
-    delete_ask(p, "scan", v, 6, (uint16_t)(p->place >> SCAN_HASH_BITS));
+    delete_send(p, "scan", v, 6, (uint16_t)(p->cursor >> SCAN_HASH_BITS));
 }
 
 static void delete_begin(struct request *p)
@@ -185,22 +185,22 @@ static void flush_begin(struct request *p)
     else if (p->db)
         delete_begin(p);
     else
-        spread_over(p, 0, SLOT_COUNT);
+        fanout_slots(p, 0, SLOT_COUNT);
 }
 
 /* A page has come, or its keys are deleted. */
-static void delete_add(struct request *p, struct outcome got)
+static void delete_add(struct request *p, struct parsed_reply got)
 {
-    struct outcome place, looked, keys, key;
-    if (got.type == OUTCOME_NUMBER) {
+    struct parsed_reply cursor, examined, keys, key;
+    if (got.type == REPLY_TYPE_INTEGER) {
         p->sum += got.number;
-    } else if (outcome_next(&got, &place) && outcome_next(&got, &looked) &&
-               outcome_next(&got, &keys)) {
+    } else if (reply_parse_next(&got, &cursor) && reply_parse_next(&got, &examined) &&
+               reply_parse_next(&got, &keys)) {
         struct bytes *v = mem_alloc(((size_t)keys.number + 1) * sizeof *v);
         uint32_t count = 1;
-        p->place = (uint64_t)place.number;
-        while (outcome_next(&keys, &key)) v[count++] = key.bytes;
-        if (count > 1) delete_ask(p, "unlink", v, count, slot_of(v[1]));
+        p->cursor = (uint64_t)cursor.number;
+        while (reply_parse_next(&keys, &key)) v[count++] = key.bytes;
+        if (count > 1) delete_send(p, "unlink", v, count, slot_of(v[1]));
         mem_free(v);
     } else {
         reply_errorf(&(struct reply){&p->reply, p->version},
@@ -214,78 +214,78 @@ static void delete_add(struct request *p, struct outcome got)
 /* ---- all of them ---- */
 
 /* One group after another, from a random one on: until one answers, or all have said nil. */
-static void spread_next(struct request *parent)
+static void fanout_next_group(struct request *parent)
 {
     const struct node *n = parent->node;
     while (parent->items++ < n->group_count) {
         uint32_t group = parent->next_group++ % n->group_count;
-        if (!spread_counts(n->group[group]) || is_others(parent, group)) continue;
-        (void)spread_child(parent, group, 0, 0);
+        if (!fanout_includes(n->group[group]) || belongs_to_other_master(parent, group)) continue;
+        (void)fanout_child(parent, group, 0, 0);
         return;
     }
     parent_finish(parent);
 }
 
-void request_spread(struct client *c, const struct command *cmd, const struct cmd_args *a)
+void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     struct node *n = c->node;
-    struct request *r = request_parent(c, cmd, a);
-    if (cmd->spread == CMD_SPREAD_CURSOR) {
+    struct request *r = request_new_parent(c, cmd, a);
+    if (cmd->fanout == CMD_FANOUT_CURSOR) {
         scan_begin(r);
-    } else if (cmd->spread == CMD_SPREAD_DELETE) {
+    } else if (cmd->fanout == CMD_FANOUT_DELETE) {
         delete_begin(r);
-    } else if (cmd->spread == CMD_SPREAD_FLUSH) {
+    } else if (cmd->fanout == CMD_FANOUT_FLUSH) {
         flush_begin(r);
-    } else if (cmd->spread == CMD_SPREAD_ANY) {
+    } else if (cmd->fanout == CMD_FANOUT_ANY) {
         r->next_group = (uint32_t)prng_below(&n->random, n->group_count);
-        spread_next(r);
+        fanout_next_group(r);
     } else {
-        spread_over(r, 0, SLOT_COUNT);
+        fanout_slots(r, 0, SLOT_COUNT);
         if (!r->children) parent_finish(r);
     }
 }
 
 static void parent_finish(struct request *p)
 {
-    struct buf whole = {0};
-    struct reply out = {&whole, p->version};
+    struct buf combined = {0};
+    struct reply out = {&combined, p->version};
     if (p->failed) {
         request_done(p);
         return;
     }
     if (p->wait_replicas) {
-        request_wait_answer(p, (uint32_t)p->sum);
+        request_wait_reply(p, (uint32_t)p->sum);
         return;
     }
-    switch (p->command->spread) {
-    case CMD_SPREAD_DELETE:
-    case CMD_SPREAD_SUM: reply_i64(&out, p->sum); break;
-    case CMD_SPREAD_FLUSH:
-    case CMD_SPREAD_OK: reply_ok(&out); break;
-    case CMD_SPREAD_CONCAT:
+    switch (p->command->fanout) {
+    case CMD_FANOUT_DELETE:
+    case CMD_FANOUT_SUM: reply_i64(&out, p->sum); break;
+    case CMD_FANOUT_FLUSH:
+    case CMD_FANOUT_OK: reply_ok(&out); break;
+    case CMD_FANOUT_CONCAT:
         reply_array(&out, (size_t)p->sum);
-        buf_append_bytes(&whole, buf_bytes(&p->reply));
+        buf_append_bytes(&combined, buf_bytes(&p->reply));
         break;
-    case CMD_SPREAD_CURSOR: scan_reply(&out, p->place, (size_t)p->sum, &p->reply); break;
+    case CMD_FANOUT_CURSOR: scan_reply(&out, p->cursor, (size_t)p->sum, &p->reply); break;
     default: reply_nil(&out); break;
     }
     buf_deinit(&p->reply);
-    p->reply = whole;
+    p->reply = combined;
     request_done(p);
 }
 
 /* Adds one group's reply to what the parent has. */
 static void parent_add(struct request *p, struct bytes reply)
 {
-    struct outcome got = outcome_of(reply);
-    enum cmd_spread how = p->command->spread;
-    bool error = got.status != OUTCOME_DONE;
+    struct parsed_reply got = reply_parse(reply);
+    enum cmd_fanout how = p->command->fanout;
+    bool error = got.status != REPLY_STATUS_OK;
     if (p->failed) return;
     if (p->deletes) {
         delete_add(p, got);
-    } else if (how == CMD_SPREAD_CURSOR && (!error || p->sum)) {
+    } else if (how == CMD_FANOUT_CURSOR && (!error || p->sum)) {
         scan_add(p, got);
-    } else if (error || (how == CMD_SPREAD_ANY && got.type != OUTCOME_NIL)) { /* the answer */
+    } else if (error || (how == CMD_FANOUT_ANY && got.type != REPLY_TYPE_NIL)) { /* the answer */
         buf_clear(&p->reply);
         buf_append_bytes(&p->reply, reply);
         p->failed = true;
@@ -297,20 +297,20 @@ static void parent_add(struct request *p, struct bytes reply)
     }
 }
 
-void spread_child_done(struct request *parent, struct request *child)
+void fanout_child_done(struct request *parent, struct request *child)
 {
     parent_add(parent, buf_bytes(&child->reply));
     if (--parent->children) return;
-    if (parent->gone)
+    if (parent->abandoned)
         request_free(parent);
-    else if (parent->command->spread == CMD_SPREAD_ANY && !parent->failed)
-        spread_next(parent);
-    else if (parent->command->spread == CMD_SPREAD_CURSOR && !parent->failed && parent->items &&
-             parent->place)
+    else if (parent->command->fanout == CMD_FANOUT_ANY && !parent->failed)
+        fanout_next_group(parent);
+    else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->failed && parent->items &&
+             parent->cursor)
         scan_next(parent);
-    else if (parent->deletes && !parent->failed && parent->place)
+    else if (parent->deletes && !parent->failed && parent->cursor)
         delete_scan(parent);
-    else if (parent->command->spread == CMD_SPREAD_FLUSH && !parent->deletes && !parent->failed &&
+    else if (parent->command->fanout == CMD_FANOUT_FLUSH && !parent->deletes && !parent->failed &&
              parent->sum)
         delete_begin(parent);
     else

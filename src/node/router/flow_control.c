@@ -11,132 +11,132 @@
 #include "base/assert.h"
 #include "base/hash.h"
 
-#define ALLOWED_MAX (8u << 20) /* bytes, or one reply */
-#define ROOM_BUSY   4096u      /* for a reply to a peer that has IO_OUT_HIGH to read already */
+#define PEER_CREDIT_MAX (8u << 20) /* bytes, or one reply */
+#define BUSY_PEER_CREDIT   4096u      /* for a reply to a peer that has IO_OUT_HIGH to read already */
 
 /* ---- where the client is ---- */
 
-static void tell(const struct request *r, uint64_t id, size_t room)
+static void send_credit(const struct request *r, uint64_t id, size_t credit)
 {
     struct peer *p = r->node->peers[r->sent_to];
     if (!r->mapped || !p || !p->out_ready) return;
     peer_put_command(p, &(struct wire_command){.id = id,
-                                               .client = request_asker(r),
+                                               .client = request_order_id(r),
                                                .group = r->group,
                                                .version = r->version,
-                                               .room = room});
+                                               .reply_credit = credit});
 }
 
-void room_settle(struct request *r)
+void credit_release(struct request *r)
 {
     struct peer *p = r->node->peers[r->sent_to];
-    list_remove(&r->wants);
-    if (r->allowed) {
-        ASSERT(p && p->allowed >= r->allowed);
-        p->allowed -= r->allowed;
-        r->node->memory.allowed -= r->allowed;
+    list_remove(&r->credit_link);
+    if (r->credit_granted) {
+        ASSERT(p && p->credit_bytes >= r->credit_granted);
+        p->credit_bytes -= r->credit_granted;
+        r->node->memory.credit_bytes -= r->credit_granted;
     }
-    r->allowed = r->wanted = 0;
+    r->credit_granted = r->credit_needed = 0;
 }
 
-void room_wanted(struct request *r, struct bytes size)
+void credit_on_request(struct request *r, struct bytes size)
 {
     struct reader in = reader_of(size);
-    uint64_t wanted = reader_u64(&in);
-    room_settle(r); /* it may have grown since it was allowed */
-    r->wanted = in.bad || wanted > REPLY_MAX ? REPLY_MAX : wanted ? (size_t)wanted : 1;
-    list_push(&r->node->wants, &r->wants);
+    uint64_t needed = reader_u64(&in);
+    credit_release(r); /* it may have grown since it was allowed */
+    r->credit_needed = in.bad || needed > REPLY_MAX ? REPLY_MAX : needed ? (size_t)needed : 1;
+    list_push(&r->node->credit_waiters, &r->credit_link);
 }
 
 /* Its turn has come, and not too much is under way. */
-static bool may_come(const struct request *r)
+static bool may_grant(const struct request *r)
 {
-    const struct request *asked = r->parent ? r->parent : r;
+    const struct request *root = r->parent ? r->parent : r;
     const struct peer *p = r->node->peers[r->sent_to];
-    if (p->allowed && p->allowed + r->wanted > ALLOWED_MAX) return false;
-    return !asked->client || client_awaits(asked->client, asked);
+    if (p->credit_bytes && p->credit_bytes + r->credit_needed > PEER_CREDIT_MAX) return false;
+    return !root->client || client_is_next_reply(root->client, root);
 }
 
-void rooms_turn(struct node *n)
+void credit_grant_waiting(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->wants.next; l != &n->wants; l = next) {
+    for (struct list *l = n->credit_waiters.next; l != &n->credit_waiters; l = next) {
         next = l->next;
-        struct request *r = LIST_OF(l, struct request, wants);
-        if (!may_come(r)) continue;
-        if (!budget_has(n, n->memory.allowed)) return;
-        list_remove(&r->wants);
-        r->allowed = r->wanted;
-        n->peers[r->sent_to]->allowed += r->allowed;
-        n->memory.allowed += r->allowed;
-        client_reserve(r, r->allowed);
-        tell(r, r->id, r->allowed);
+        struct request *r = LIST_OF(l, struct request, credit_link);
+        if (!may_grant(r)) continue;
+        if (!budget_has(n, n->memory.credit_bytes)) return;
+        list_remove(&r->credit_link);
+        r->credit_granted = r->credit_needed;
+        n->peers[r->sent_to]->credit_bytes += r->credit_granted;
+        n->memory.credit_bytes += r->credit_granted;
+        client_reserve_reply(r, r->credit_granted);
+        send_credit(r, r->id, r->credit_granted);
     }
 }
 
-void room_call_off(struct request *r, bool all)
+void credit_cancel(struct request *r, bool all)
 {
-    tell(r, all ? 0 : r->id, 0);
+    send_credit(r, all ? 0 : r->id, 0);
 }
 
 /* ---- at the leader ---- */
 
-size_t room_now(const struct request *r)
+size_t credit_available(const struct request *r)
 {
     if (!r->origin) return REPLY_MAX; /* its client is here */
-    if (MUTANT(MUTANT_ROOM_ENDLESS)) return REPLY_MAX;
-    if (!r->origin_conn || r->wanted || r->room == REPLY_MAX) return r->room;
+    if (MUTANT(MUTANT_REPLY_CREDIT_IGNORED)) return REPLY_MAX;
+    if (!r->origin_conn || r->credit_needed || r->reply_credit == REPLY_MAX) return r->reply_credit;
     bool busy = io_conn_backlog(r->origin_conn) > IO_OUT_HIGH;
-    return busy && r->room > ROOM_BUSY ? ROOM_BUSY : r->room;
+    return busy && r->reply_credit > BUSY_PEER_CREDIT ? BUSY_PEER_CREDIT : r->reply_credit;
 }
 
-void room_lacks(struct request *r)
+void credit_request(struct request *r)
 {
     struct node *n = r->node;
     struct buf size = {0};
-    r->large = true;
-    r->wanted = n->reply_wanted;
+    r->awaits_credit = true;
+    r->credit_needed = n->reply_bytes_needed;
     if (!r->origin_conn) { /* nobody will ever allow it */
-        r->gone = true;
-        group_signal(n->group[r->group], CAUSE_ANY);
+        r->abandoned = true;
+        group_signal(n->group[r->group], WAIT_ANY_REASON);
         return;
     }
-    buf_u64(&size, r->wanted);
+    buf_u64(&size, r->credit_needed);
     peer_put_reply(
         n->peers[r->origin],
-        &(struct wire_reply){.id = r->origin_id, .status = WIRE_LARGE, .reply = buf_bytes(&size)});
+        &(struct wire_reply){.id = r->origin_id, .status = WIRE_NEEDS_CREDIT, .reply = buf_bytes(&size)});
     buf_deinit(&size);
 }
 
 /* Nobody reads what it would answer. What it writes is done all the same, as if it were alone, but
  * for what it would take from a queue. */
-static void forget_reader(struct request *r)
+static void discard_reply(struct request *r)
 {
-    r->gone = !r->writes || r->command->awaits;
-    r->room = REPLY_MAX;
-    r->large = false;
-    park_end(r);
+    r->abandoned = !r->writes || r->command->blocks_on;
+    r->reply_credit = REPLY_MAX;
+    r->awaits_credit = false;
+    key_wait_end(r);
 }
 
-static uint64_t order_key(uint16_t origin, uint64_t asker, uint32_t group)
+static uint64_t order_key(uint16_t origin, uint64_t requester, uint32_t group)
 {
-    return hash_mix(asker ^ hash_mix((uint64_t)group << 16 | origin));
+    return hash_mix(requester ^ hash_mix((uint64_t)group << 16 | origin));
 }
 
-void room_told(struct peer *p, const struct wire_command *w)
+void credit_received(struct peer *p, const struct wire_command *w)
 {
     struct node *n = p->node;
-    struct request *r = map_get(&n->first_of, order_key(p->id, w->client, w->group));
+    struct request *r = map_get(&n->order_heads, order_key(p->id, w->client, w->group));
     if (!r || (w->id && w->id != r->origin_id)) return;
-    if (w->room) {
-        r->room = w->room < REPLY_MAX ? (size_t)w->room : REPLY_MAX;
-        r->large = false;
+    if (w->reply_credit) {
+        r->reply_credit = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
+        r->awaits_credit = false;
     } else {
-        forget_reader(r);
-        for (struct list *l = r->behind.next; !w->id && l != &r->behind; l = l->next)
-            forget_reader(LIST_OF(l, struct request, link));
+        discard_reply(r);
+        for (struct list *l = r->followers.next; !w->id && l != &r->followers; l = l->next)
+            discard_reply(LIST_OF(l, struct request, link));
     }
-    group_signal(n->group[r->group], CAUSE_ANY);
+    group_signal(n->group[r->group], WAIT_ANY_REASON);
 }
 
 /* ---- order ---- */
@@ -146,47 +146,47 @@ static uint64_t key_of(const struct request *r)
     return order_key(r->origin, r->origin_client, r->group);
 }
 
-bool order_follows(struct request *r)
+bool order_queue_behind(struct request *r)
 {
     struct node *n = r->node;
-    struct request *first = n->first_of.count ? map_get(&n->first_of, key_of(r)) : NULL;
+    struct request *first = n->order_heads.count ? map_get(&n->order_heads, key_of(r)) : NULL;
     if (!first) return false;
     r->state = REQUEST_WAITING;
-    r->follows = true;
-    list_push(&first->behind, &r->link);
+    r->order_follower = true;
+    list_push(&first->followers, &r->link);
     return true;
 }
 
 /* A first one that has not been tried yet has just replaced one that timed out. */
-bool order_is_locked_out(const struct request *r)
+bool order_head_is_lock_blocked(const struct request *r)
 {
-    const struct request *first = map_get(&r->node->first_of, key_of(r));
-    return first && !first->large && (first->barred || first->cause == CAUSE_ANY);
+    const struct request *first = map_get(&r->node->order_heads, key_of(r));
+    return first && !first->awaits_credit && (first->lock_blocked || first->wait_reason == WAIT_ANY_REASON);
 }
 
-void order_waits(struct request *r)
+void order_become_head(struct request *r)
 {
-    ASSERT(r->origin && !r->first && !r->follows);
-    r->first = true;
-    map_put(&r->node->first_of, key_of(r), r);
+    ASSERT(r->origin && !r->order_head && !r->order_follower);
+    r->order_head = true;
+    map_put(&r->node->order_heads, key_of(r), r);
 }
 
 /* The next one takes its place in the group's waiting list, with all that are behind; the last
  * place, if their asker has used up the slice. */
-void order_passes(struct request *r)
+void order_advance(struct request *r)
 {
     struct node *n = r->node;
-    if (!r->first) return;
-    r->first = false;
-    (void)map_remove(&n->first_of, key_of(r));
-    struct list *link = list_pop(&r->behind);
+    if (!r->order_head) return;
+    r->order_head = false;
+    (void)map_remove(&n->order_heads, key_of(r));
+    struct list *link = list_pop(&r->followers);
     if (!link) return;
     struct request *next = LIST_OF(link, struct request, link);
-    list_join(&next->behind, &r->behind);
-    next->follows = false;
-    next->cause = n->group[r->group]->awaited = CAUSE_ANY;
-    order_waits(next);
+    list_join(&next->followers, &r->followers);
+    next->order_follower = false;
+    next->wait_reason = n->group[r->group]->wait_reasons = WAIT_ANY_REASON;
+    order_become_head(next);
     bool last = list_empty(&r->link) || slice_is_over(n);
     list_push_front(last ? n->group[r->group]->waiting.prev : &r->link, link);
-    group_signal(n->group[r->group], CAUSE_ANY);
+    group_signal(n->group[r->group], WAIT_ANY_REASON);
 }

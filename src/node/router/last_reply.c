@@ -2,9 +2,9 @@
 #include "node/router/request.h"
 
 /* Replies are matched to commands by their order, so all earlier ones must have been sent. */
-static void send_to_client(struct client *c, uint32_t own_answers)
+static void send_to_client(struct client *c, uint32_t own_replies)
 {
-    if (c->answer_count == own_answers && !io_conn_backlog(c->conn))
+    if (c->reply_count == own_replies && !io_conn_backlog(c->conn))
         io_conn_send_last(c->conn, BYTES(LAST_REPLY));
 }
 
@@ -31,7 +31,7 @@ void last_reply_to_request(void *request)
     const struct command *cmd = r->command;
     bool of_client = !(cmd->flags & (CMD_INTERNAL | CMD_GROUP | CMD_SYSTEM)) ||
                      cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE;
-    if (!of_client || r->doubt || r->traced) return; /* doubt: an earlier try may have been done */
+    if (!of_client || r->maybe_executed || r->traced) return; /* doubt: an earlier try may have been done */
     if (r->origin_conn)
         send_to_origin(r);
     else if (r->client)

@@ -28,9 +28,9 @@
 #define MISSES_MAX                                                                                 \
     12 /* then the reactor itself reads: a value larger than every cache would miss for ever */
 #define FETCH_KEYS      1024u
-#define REFUSAL_LEAD    (1000 * MS)
-#define DEADLINES_EVERY (250 * MS) /* at least: time may stand still for one */
-#define DEADLINES_REST  1000u      /* ns, for each request: a look takes a few per cent of that */
+#define EARLY_REJECT_MARGIN    (1000 * MS)
+#define DEADLINE_CHECK_INTERVAL (250 * MS) /* at least: time may stand still for one */
+#define DEADLINE_CHECK_NS_PER_REQUEST  1000u      /* ns, for each request: a look takes a few per cent of that */
 #define SPARES_MAX      1024u /* requests that ended serve again: forwarding allocates nothing, */
 #define SPARE_BYTES     1024u /* as long as arguments and reply are no larger than this */
 
@@ -48,37 +48,37 @@ struct request *request_new(struct node *n)
     }
     r->node = n;
     r->id = ++n->request_id;
-    r->came = n->now;
-    r->hold = HOLD_NONE;
-    r->room = REPLY_MAX;
+    r->arrived_at = n->now;
+    r->barrier = BARRIER_NONE;
+    r->reply_credit = REPLY_MAX;
     list_init(&r->link);
-    list_init(&r->wants);
+    list_init(&r->credit_link);
     list_init(&r->slice.link);
-    list_init(&r->behind);
+    list_init(&r->followers);
     list_push(&n->requests, &r->all);
     n->request_count++;
     return r;
 }
 
-void request_until(struct request *r, uint64_t deadline)
+void request_set_deadline(struct request *r, uint64_t deadline)
 {
     struct node *n = r->node;
-    uint64_t at = deadline < n->now + DEADLINES_EVERY ? deadline + 1 : n->now + DEADLINES_EVERY;
+    uint64_t at = deadline < n->now + DEADLINE_CHECK_INTERVAL ? deadline + 1 : n->now + DEADLINE_CHECK_INTERVAL;
     r->deadline = deadline;
-    if (!n->deadlines.place) n->deadlines_at = n->now;
-    if (!n->deadlines.place || at < n->deadlines.at)
-        alarm_set(&n->alarms, &n->deadlines, node_tick(n, at));
+    if (!n->deadline_timer.heap_index) n->deadlines_checked_at = n->now;
+    if (!n->deadline_timer.heap_index || at < n->deadline_timer.at)
+        timer_set(&n->timers, &n->deadline_timer, node_round_to_tick(n, at));
 }
 
-void request_rests(struct request *r, bool rests)
+void request_set_parked(struct request *r, bool parked)
 {
     struct node *n = r->node;
-    if (r->rests == rests) return;
-    r->rests = rests;
-    n->request_count += rests ? -1u : 1u;
+    if (r->parked == parked) return;
+    r->parked = parked;
+    n->request_count += parked ? -1u : 1u;
     list_remove(&r->all);
-    list_push(rests ? &n->resting : &n->requests, &r->all);
-    if (!rests) request_until(r, r->deadline);
+    list_push(parked ? &n->parked_requests : &n->requests, &r->all);
+    if (!parked) request_set_deadline(r, r->deadline);
 }
 
 static size_t args_size(const struct cmd_args *a)
@@ -90,15 +90,15 @@ static size_t args_size(const struct cmd_args *a)
 
 /* The request's own copy of the arguments: an array of slices, and behind it, or if they are large
  * in memory that others may hold too, their bytes. */
-void request_take(struct request *r, const struct command *cmd, const struct cmd_args *a,
+void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
                   uint8_t version)
 {
     size_t size = args_size(a), array = a->count * sizeof *a->v;
-    bool large = size > BULK_FROM;
-    ASSERT(!r->memory);
+    bool large = size > WIRE_CHUNK_BYTES;
+    ASSERT(!r->shared_args);
     struct bytes *v = (struct bytes *)(void *)buf_reserve(&r->bytes, array + (large ? 0 : size));
-    if (large) r->memory = value_room(size);
-    uint8_t *at = large ? r->memory->data : r->bytes.data + array;
+    if (large) r->shared_args = shared_buf_alloc(size);
+    uint8_t *at = large ? r->shared_args->data : r->bytes.data + array;
     for (uint32_t i = 0; i < a->count; i++) {
         v[i] = bytes_of(at, a->v[i].size);
         if (a->v[i].size) memcpy(at, a->v[i].data, a->v[i].size);
@@ -108,19 +108,19 @@ void request_take(struct request *r, const struct command *cmd, const struct cmd
     r->command = cmd;
     r->version = version;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    request_until(r, r->node->now + REQUEST_DEADLINE);
-    if (r->client) client_hold_bytes(r->client, r, array + size);
+    request_set_deadline(r, r->node->now + REQUEST_DEADLINE);
+    if (r->client) client_charge_bytes(r->client, r, array + size);
 }
 
-struct request *request_parent(struct client *c, const struct command *cmd,
+struct request *request_new_parent(struct client *c, const struct command *cmd,
                                const struct cmd_args *a)
 {
-    struct request *r = client_request(c);
-    if (c->async == 1) c->async_epoch = c->node->leader_epoch;
-    request_take(r, cmd, a, c->version);
+    struct request *r = client_queue_request(c);
+    if (c->request_count == 1) c->request_epoch = c->node->leader_epoch;
+    request_set_command(r, cmd, a, c->version);
     r->group = UINT32_MAX;
     r->state = REQUEST_RUNNING;
-    c->barrier = r;
+    c->pipeline_blocker = r;
     return r;
 }
 
@@ -130,27 +130,27 @@ static void unmap(struct request *r)
     if (!r->mapped) return;
     map_remove(&r->node->requests_by_id, r->id);
     r->mapped = false;
-    room_settle(r);
+    credit_release(r);
 }
 
-void request_notices(struct request *r, struct bytes notices)
+void request_set_messages(struct request *r, struct bytes messages)
 {
-    buf_clear(&r->notices);
-    if (!notices.size) return;
-    buf_append_bytes(&r->notices, notices);
-    if (r->client) client_hold_bytes(r->client, r, notices.size);
+    buf_clear(&r->messages);
+    if (!messages.size) return;
+    buf_append_bytes(&r->messages, messages);
+    if (r->client) client_charge_bytes(r->client, r, messages.size);
 }
 
 /* A client's requests end in their order, as their answers leave: so that is the order of what it
  * publishes, and who hears of it finds all that it wrote before. */
 static void publish(struct request *r)
 {
-    if (r->state == REQUEST_DONE) buf_append_bytes(&r->node->notices, buf_bytes(&r->notices));
-    slice_spend(r->node, 0, r->notices.size);
-    buf_deinit(&r->notices);
+    if (r->state == REQUEST_DONE) buf_append_bytes(&r->node->messages, buf_bytes(&r->messages));
+    slice_spend(r->node, 0, r->messages.size);
+    buf_deinit(&r->messages);
 }
 
-static void request_end(struct request *r)
+static void request_destroy(struct request *r)
 {
     buf_deinit(&r->bytes);
     buf_deinit(&r->reply);
@@ -159,27 +159,27 @@ static void request_end(struct request *r)
 
 void request_free(struct request *r)
 {
-    if (r->notices.data) publish(r);
+    if (r->messages.data) publish(r);
     trace_end(r->timeline);
     if (r->waiter) waits_drop(&r->node->group[r->group]->waits, r->waiter);
-    if (r->blocked) r->node->call->ends(r);
-    order_passes(r);
+    if (r->blocked) r->node->router_hooks->on_free(r);
+    order_advance(r);
     lock_order_leave(&r->claim);
-    away_free(r);
-    ahead_free(r);
-    value_release(r->memory);
+    offload_free(r);
+    staged_free(r);
+    shared_buf_release(r->shared_args);
     list_remove(&r->all);
-    r->node->request_count -= !r->rests;
+    r->node->request_count -= !r->parked;
     list_remove(&r->link);
     list_remove(&r->slice.link);
     unmap(r);
     buf_deinit(&r->fetch.lo);
     buf_deinit(&r->fetch.hi);
-    buf_deinit(&r->fetch.more);
+    buf_deinit(&r->fetch.extra_keys);
     struct node *n = r->node;
     bool large = r->bytes.capacity > SPARE_BYTES || r->reply.capacity > SPARE_BYTES;
     if (large || n->spare_count >= SPARES_MAX) {
-        request_end(r);
+        request_destroy(r);
     } else {
         list_push_front(&n->spare_requests, &r->all);
         n->spare_count++;
@@ -188,37 +188,37 @@ void request_free(struct request *r)
 
 /* A group's waiting list may hold requests of the same asker behind this one; a parent's children
  * are in many. */
-void request_nudge(struct request *r)
+void request_wake(struct request *r)
 {
     struct node *n = r->node;
-    if (r->keeper) return alarm_set(&n->alarms, r->keeper, n->now);
+    if (r->owner_timer) return timer_set(&n->timers, r->owner_timer, n->now);
     if (r->group < n->group_count)
-        group_signal(n->group[r->group], r->gone ? CAUSE_ANY : CAUSE_TURN | CAUSE_READER);
+        group_signal(n->group[r->group], r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
     for (uint32_t g = 0; r->children && g < n->group_count; g++)
-        group_signal(n->group[g], CAUSE_ANY);
+        group_signal(n->group[g], WAIT_ANY_REASON);
 }
 
-void request_nudge_line(const struct client *c)
+void request_wake_pipeline(const struct client *c)
 {
-    for (uint32_t i = 0; c && c->barrier && i < c->answer_count; i++) {
-        struct request *r = client_answer_at(c, i)->request;
-        if (r && r->state != REQUEST_DONE) return request_nudge(r);
+    for (uint32_t i = 0; c && c->pipeline_blocker && i < c->reply_count; i++) {
+        struct request *r = client_reply_at(c, i)->request;
+        if (r && r->state != REQUEST_DONE) return request_wake(r);
     }
 }
 
 /* The client's barrier is gone: the next of its requests that waits becomes it, so that nothing new
  * overtakes them. */
-static void barrier_next(struct client *c)
+static void next_pipeline_blocker(struct client *c)
 {
     struct request *next = NULL;
-    for (uint32_t i = 0; c->async > 1 && i < c->answer_count && !next; i++) {
-        struct request *o = client_answer_at(c, i)->request;
+    for (uint32_t i = 0; c->request_count > 1 && i < c->reply_count && !next; i++) {
+        struct request *o = client_reply_at(c, i)->request;
         if (o && o->state == REQUEST_WAITING) next = o;
     }
     if (next)
-        c->barrier = next;
+        c->pipeline_blocker = next;
     else
-        client_unblock(c);
+        client_resume_pipeline(c);
 }
 
 /* What is read of a traced reply goes to the client as an array of lines and the command's own
@@ -226,10 +226,10 @@ static void barrier_next(struct client *c)
 void trace_reply(struct request *r, struct bytes wire)
 {
     struct node *n = r->node;
-    struct buf whole = {0}, text = {0};
+    struct buf combined = {0}, text = {0};
     struct reader in = reader_of(wire);
     struct bytes report = reader_take(&in, reader_u32(&in)),
-                 reply = bytes_of(in.at, reader_left(&in));
+                 reply = bytes_of(in.at, reader_remaining(&in));
     const struct group *g = n->group[r->group];
 
     if (in.bad) reply = wire, report = (struct bytes){0}; /* an error, sent as it is */
@@ -245,40 +245,40 @@ void trace_reply(struct request *r, struct bytes wire)
     buf_append_bytes(&text, report);
     buf_printf(&text, "total at node %u: %.1f us\n", n->identity.node,
                (double)(io_now(n->io) - r->began) / 1000.0);
-    trace_put_lines(&(struct reply){&whole, r->version}, buf_bytes(&text), reply);
+    trace_put_lines(&(struct reply){&combined, r->version}, buf_bytes(&text), reply);
     buf_deinit(&text);
     buf_deinit(&r->reply);
-    r->reply = whole;
+    r->reply = combined;
 }
 
 /* A traced reply carries the leader's report in front (trace.c). */
 static void wrap_traced(struct request *r)
 {
-    struct buf report = {0}, whole = {0};
+    struct buf report = {0}, combined = {0};
     if (r->report) {
         if (r->timeline) trace_report(r->node->group[r->group], r->timeline, r->report);
         return;
     }
     if (r->timeline) trace_report(r->node->group[r->group], r->timeline, &report);
-    buf_u32(&whole, (uint32_t)report.size);
-    buf_append_bytes(&whole, buf_bytes(&report));
-    buf_append_bytes(&whole, buf_bytes(&r->reply));
+    buf_u32(&combined, (uint32_t)report.size);
+    buf_append_bytes(&combined, buf_bytes(&report));
+    buf_append_bytes(&combined, buf_bytes(&r->reply));
     buf_deinit(&report);
     if (r->origin) {
         buf_deinit(&r->reply);
-        r->reply = whole;
+        r->reply = combined;
     } else {
-        trace_reply(r, buf_bytes(&whole));
-        buf_deinit(&whole);
+        trace_reply(r, buf_bytes(&combined));
+        buf_deinit(&combined);
     }
 }
 
 /* That this try was refused says nothing of the one before. */
-static void keep_doubt(struct request *r)
+static void keep_outcome_unknown(struct request *r)
 {
-    if (request_outcome(r).status == OUTCOME_DONE) return;
+    if (request_outcome(r).status == REPLY_STATUS_OK) return;
     buf_clear(&r->reply);
-    reply_error(&(struct reply){&r->reply, r->version}, TEXT_UNKNOWN);
+    reply_error(&(struct reply){&r->reply, r->version}, ERR_OUTCOME_UNKNOWN);
     r->refused = false;
 }
 
@@ -286,41 +286,41 @@ void request_done(struct request *r)
 {
     struct node *n = r->node;
     ASSERT(r->state != REQUEST_FETCHING && r->state != REQUEST_DONE);
-    if (r->doubt) keep_doubt(r);
+    if (r->maybe_executed) keep_outcome_unknown(r);
     if (r->command->flags & CMD_LIBRARY && r->writes) n->scripts.changed_at = n->now;
     if (r->traced && r->state != REQUEST_FORWARDED) wrap_traced(r);
     r->state = REQUEST_DONE;
-    if (r->away) away_free(r);
+    if (r->offload) offload_free(r);
     lock_order_leave(&r->claim);
-    order_passes(r);
+    order_advance(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
     unmap(r);
-    if (r->client && n->call->keeps(r)) return;
-    request_nudge(r);
-    if (r->upto) *r->upto = r->hold.upto;
+    if (r->client && n->router_hooks->intercept_reply(r)) return;
+    request_wake(r);
+    if (r->visible_position_out) *r->visible_position_out = r->barrier.visible_position;
     if (r->parent) {
-        spread_child_done(r->parent, r);
+        fanout_child_done(r->parent, r);
         request_free(r);
     } else if (r->origin) {
         if (r->origin_conn)
             peer_put_reply(n->peers[r->origin],
                            &(struct wire_reply){.id = r->origin_id,
                                                 .status = WIRE_DONE,
-                                                .upto = r->hold.upto,
+                                                .visible_position = r->barrier.visible_position,
                                                 .reply = buf_bytes(&r->reply),
-                                                .notices = buf_bytes(&r->notices)});
-        if (r->origin_conn) buf_clear(&r->notices);
+                                                .messages = buf_bytes(&r->messages)});
+        if (r->origin_conn) buf_clear(&r->messages);
         request_free(r);
     } else if (r->done) {
         r->done(r->done_ctx, request_outcome(r));
         request_free(r);
     } else if (r->client) {
-        if (list_empty(&r->client->waiting)) list_push(&n->waiting, &r->client->waiting);
-        n->advanced = true;
-        client_reserve(r, r->reply.size);
-        if (r->client->barrier == r) barrier_next(r->client);
-        request_nudge_line(r->client);
+        if (list_empty(&r->client->waiting)) list_push(&n->clients_with_replies, &r->client->waiting);
+        n->replies_ready = true;
+        client_reserve_reply(r, r->reply.size);
+        if (r->client->pipeline_blocker == r) next_pipeline_blocker(r->client);
+        request_wake_pipeline(r->client);
     } else {
         request_free(r);
     }
@@ -337,46 +337,46 @@ static void request_error(struct request *r, const char *text)
 
 static bool is_for_client(const struct request *r);
 
-static void give_up(struct request *r)
+static void time_out(struct request *r)
 {
     enum timeout_cause cause = request_timeout_cause(r);
-    if (is_for_client(r) && !txn_is(r->command)) timeout_count(r->node, cause);
-    r->given_up = true;
+    if (is_for_client(r) && !txn_is_group_command(r->command)) timeout_count(r->node, cause);
+    r->gave_up = true;
     request_error(r, timeout_text(cause));
 }
 
 /* Nothing new of its client is done before this is settled. */
-static void wait_again(struct request *r)
+static void requeue(struct request *r)
 {
     ASSERT(r->group < r->node->group_count);
-    buf_clear(&r->notices);
+    buf_clear(&r->messages);
     request_wait(r, r->node->group[r->group]);
-    r->cause = CAUSE_LEADER; /* another one, or the same after a tick */
-    if (r->client && !r->client->barrier) r->client->barrier = r;
-    request_nudge_line(r->client);
+    r->wait_reason = WAIT_LEADER; /* another one, or the same after a tick */
+    if (r->client && !r->client->pipeline_blocker) r->client->pipeline_blocker = r;
+    request_wake_pipeline(r->client);
 }
 
-bool request_asks_again(struct request *r)
+bool request_retry_if_idempotent(struct request *r)
 {
-    if (r->command->kind != CMD_IS_ONCE || r->gone || r->node->now >= r->deadline) return false;
-    r->doubt = true;
+    if (r->command->kind != CMD_IS_ONCE || r->abandoned || r->node->now >= r->deadline) return false;
+    r->maybe_executed = true;
     return true;
 }
 
 /* `text` is the error for a requester on this node; a peer gets only the status. */
 static void end_with_status(struct request *r, enum wire_status status, const char *text)
 {
-    if (!MUTANT(MUTANT_NOTICE_UNDONE)) buf_clear(&r->notices);
+    if (!MUTANT(MUTANT_PUBLISH_UNCOMMITTED)) buf_clear(&r->messages);
     if (r->origin) {
         if (r->origin_conn)
             peer_put_reply(r->node->peers[r->origin],
                            &(struct wire_reply){.id = r->origin_id, .status = (uint8_t)status});
-        request_nudge(r);
+        request_wake(r);
         request_free(r);
         return;
     }
-    if (status == WIRE_UNKNOWN && request_asks_again(r)) {
-        wait_again(r);
+    if (status == WIRE_UNKNOWN && request_retry_if_idempotent(r)) {
+        requeue(r);
         return;
     }
     r->node->stats.not_done += status != WIRE_UNKNOWN;
@@ -384,57 +384,57 @@ static void end_with_status(struct request *r, enum wire_status status, const ch
     reply_error(&(struct reply){&r->reply, r->version}, text);
     r->unknown = status == WIRE_UNKNOWN;
     r->refused = !r->unknown;
-    r->given_up = true;
+    r->gave_up = true;
     request_done(r);
 }
 
-void request_status(struct request *r, enum wire_status status)
+void request_fail(struct request *r, enum wire_status status)
 {
-    end_with_status(r, status, status == WIRE_UNKNOWN ? TEXT_UNKNOWN : TEXT_NOT_DONE);
+    end_with_status(r, status, status == WIRE_UNKNOWN ? ERR_OUTCOME_UNKNOWN : ERR_LEADER_CHANGED);
 }
 
 /* Frees a request that is `gone` and was not evaluated. The node that called off a blocking command
  * keeps a half-closed connection open until it knows whether an item was taken. */
 static void request_drop(struct request *r)
 {
-    r->origin && r->command->awaits ? request_status(r, WIRE_NOT_DONE) : request_free(r);
+    r->origin && r->command->blocks_on ? request_fail(r, WIRE_NOT_DONE) : request_free(r);
 }
 
 /* ---- evaluating ---- */
 
-static void request_fetched(void *ctx, struct space_fetch *f);
+static void request_fetched(void *ctx, struct layers_fetch *f);
 
-static void want_key(void *ctx, struct bytes key)
+static void prefetch_key(void *ctx, struct bytes key)
 {
     struct request *r = ctx;
     struct buf meta = {0};
     keys_meta(&meta, slot_of(key), r->db, key);
-    buf_blob(&r->fetch.more, buf_bytes(&meta));
+    buf_blob(&r->fetch.extra_keys, buf_bytes(&meta));
     buf_deinit(&meta);
 }
 
-static void want_item(void *ctx, enum lock_mode mode, struct bytes key)
+static void prefetch_lock_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
-    if (mode < LOCK_RECORD) want_key(ctx, key);
+    if (mode < LOCK_RECORD) prefetch_key(ctx, key);
 }
 
 /* Who misses one of many keys will miss others: they are fetched in one go. */
-static void want_more(struct request *r)
+static void prefetch_other_keys(struct request *r)
 {
-    buf_clear(&r->fetch.more);
-    if (r->misses > 1 || seat_may_read_away(r->command) ||
-        (r->args.count < 8 && !txn_is(r->command)))
+    buf_clear(&r->fetch.extra_keys);
+    if (r->misses > 1 || replica_is_offloadable_read(r->command) ||
+        (r->args.count < 8 && !txn_is_group_command(r->command)))
         return;
-    if (r->command->kind == CMD_IS_LOCK && locks_items_sound(r->args.v[9]))
-        locks_items(r->args.v[9], want_item, r);
+    if (r->command->kind == CMD_IS_LOCK && locks_items_valid(r->args.v[9]))
+        locks_items(r->args.v[9], prefetch_lock_item, r);
     else if (r->command->first)
-        (void)command_keys(r->command, &r->args, want_key, r);
+        (void)command_keys(r->command, &r->args, prefetch_key, r);
 }
 
 void request_fetch(struct request *r, struct group *g)
 {
     struct view *v = &r->node->view;
-    want_more(r);
+    prefetch_other_keys(r);
     r->state = REQUEST_FETCHING;
     buf_clear(&r->fetch.lo);
     buf_clear(&r->fetch.hi);
@@ -446,22 +446,22 @@ void request_fetch(struct request *r, struct group *g)
     r->fetch.reverse = v->miss_reverse;
     r->fetch.done = request_fetched;
     r->fetch.ctx = r;
-    space_fetch(g->shard->space, &r->fetch);
+    layers_fetch(g->shard->layers, &r->fetch);
 }
 
-static bool locks_sooner(const struct request *r, const struct request *other)
+static bool is_older_lock(const struct request *r, const struct request *other)
 {
     return r->command && r->command->kind == CMD_IS_LOCK && other->command &&
            other->command->kind == CMD_IS_LOCK && txn_start(&r->args) < txn_start(&other->args);
 }
 
-static enum attempt waits_for(struct request *r, struct group *g, enum cause cause)
+static enum attempt waits_for(struct request *r, struct group *g, enum wait_reason reason)
 {
-    if (cause == CAUSE_TURN || cause == CAUSE_READER) lock_order_leave(&r->claim);
-    r->cause = (uint8_t)cause;
-    g->awaited |= r->cause;
-    g->node->stats.lock_conflicts += cause == CAUSE_LOCK;
-    return ATTEMPT_WAITS;
+    if (reason == WAIT_PIPELINE || reason == WAIT_REPLY_CREDIT) lock_order_leave(&r->claim);
+    r->wait_reason = (uint8_t)reason;
+    g->wait_reasons |= r->wait_reason;
+    g->node->stats.lock_conflicts += reason == WAIT_LOCK;
+    return ATTEMPT_WAITING;
 }
 
 /* Where a request that must wait stands: in its group's list, in order; a LOCK before those of
@@ -472,11 +472,11 @@ void request_wait(struct request *r, struct group *g)
     list_remove(&r->link);
     r->state = REQUEST_WAITING;
     while (before->prev != &g->waiting &&
-           locks_sooner(r, LIST_OF(before->prev, struct request, link)))
+           is_older_lock(r, LIST_OF(before->prev, struct request, link)))
         before = before->prev;
     list_push(before, &r->link);
-    (void)waits_for(r, g, CAUSE_ANY);
-    group_busy(g);
+    (void)waits_for(r, g, WAIT_ANY_REASON);
+    group_mark_active(g);
 }
 
 /* ... and is looked at in this turn. */
@@ -485,15 +485,15 @@ void request_start(struct request *r, uint32_t group)
     lock_order_leave(&r->claim);
     r->group = group;
     request_wait(r, r->node->group[group]);
-    group_signal(r->node->group[group], CAUSE_ANY);
+    group_signal(r->node->group[group], WAIT_ANY_REASON);
 }
 
 /* Something of its client that came later was done, or may be, in the group that it was for. */
-static bool later_began(const struct request *r)
+static bool later_command_started(const struct request *r)
 {
     const struct client *c = r->client;
-    for (uint32_t i = 0; c && i < c->answer_count; i++) {
-        const struct request *o = client_answer_at(c, i)->request;
+    for (uint32_t i = 0; c && i < c->reply_count; i++) {
+        const struct request *o = client_reply_at(c, i)->request;
         if (o && o->seq > r->seq && o->group == r->group && o->state != REQUEST_WAITING &&
             !o->refused)
             return true;
@@ -503,56 +503,56 @@ static bool later_began(const struct request *r)
 
 /* A script came to keys of other groups, or a split has parted those of a command, so it becomes a
  * transaction over groups: where its client is. That script begins as one from then on. */
-static void went_abroad(struct request *r)
+static void become_cross_group(struct request *r)
 {
     if (r->origin) {
-        request_status(r, WIRE_FOREIGN);
+        request_fail(r, WIRE_CROSS_GROUP);
         return;
     }
-    script_note_abroad(r->node, r->command, &r->args, true);
-    if (r->gone)
+    script_note_cross_group(r->node, r->command, &r->args, true);
+    if (r->abandoned)
         request_free(r);
-    else if (later_began(r))
-        request_error(r, TEXT_OVERTAKEN);
+    else if (later_command_started(r))
+        request_error(r, ERR_OVERTAKEN);
     else
-        r->node->call->abroad(r);
+        r->node->router_hooks->cross_group(r);
 }
 
 void request_evaluated(struct request *r)
 {
     struct node *n = r->node;
-    if (r->timeline) trace_evaluated(n, r->timeline, r->hold.read_seq ? 0 : r->hold.position);
-    order_passes(r);
+    if (r->timeline) trace_evaluated(n, r->timeline, r->barrier.read_seq ? 0 : r->barrier.position);
+    order_advance(r);
     list_remove(&r->link);
-    list_push(&n->remote, &r->link);
+    list_push(&n->evaluated_requests, &r->link);
     r->state = REQUEST_RUNNING;
-    n->advanced = true;
+    n->replies_ready = true;
 }
 
 /* In a later step: its arguments may still be those of a frame (request_remote). */
-static enum attempt goes_away(struct request *r, struct group *g)
+static enum attempt start_offload(struct request *r, struct group *g)
 {
-    r->lengthy = true;
-    r->barred = !seat_may_read_away(r->command) && !away_lock(r, g);
-    if (r->barred) return waits_for(r, g, CAUSE_LOCK);
-    group_signal(g, CAUSE_ANY);
-    return ATTEMPT_WAITS;
+    r->long_running = true;
+    r->lock_blocked = !replica_is_offloadable_read(r->command) && !offload_lock(r, g);
+    if (r->lock_blocked) return waits_for(r, g, WAIT_LOCK);
+    group_signal(g, WAIT_ANY_REASON);
+    return ATTEMPT_WAITING;
 }
 
 static void request_try(struct request *r, struct group *g);
 
-static void slice_came(struct slice_waiter *w)
+static void resume_after_slice(struct slice_waiter *w)
 {
     struct request *r = LIST_OF(w, struct request, slice);
     request_try(r, r->node->group[r->group]);
 }
 
 /* Nothing in its group is signalled: who stands before it there has been tried. */
-static enum attempt gives_way(struct request *r, struct group *g)
+static enum attempt wait_for_slice(struct request *r, struct group *g)
 {
-    r->slice.go = slice_came;
+    r->slice.resume = resume_after_slice;
     if (list_empty(&r->slice.link)) slice_wait(r->node, &r->slice);
-    return waits_for(r, g, CAUSE_LEADER);
+    return waits_for(r, g, WAIT_LEADER);
 }
 
 /* These heed the budget. Of what nodes ask each other only what carries a client's
@@ -562,131 +562,131 @@ static bool is_for_client(const struct request *r)
     const struct command *cmd = r->command;
     if (cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE) return true;
     if (cmd->kind == CMD_IS_LOCK) return r->args.v[5].size || r->args.v[9].size;
-    return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_is_for(cmd);
+    return !(cmd->flags & (CMD_INTERNAL | CMD_GROUP)) && budget_applies_to(cmd);
 }
 
 /* What is done in steps, or elsewhere, is cut short already, and must not queue for each step. */
-static bool heeds_slice(const struct request *r)
+static bool is_time_sliced(const struct request *r)
 {
-    return is_for_client(r) && !r->lengthy && !r->ahead;
+    return is_for_client(r) && !r->long_running && !r->staged;
 }
 
-static enum ran run(struct request *r, struct group *g, bool brief)
+static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 {
-    const struct made *made = away_made(r);
+    const struct offload_result *offloaded = offload_result(r);
     uint16_t node = r->client ? r->node->identity.node : r->origin;
-    struct run_options o = {.version = r->version,
+    struct eval_options o = {.version = r->version,
                             .db = r->db,
-                            .block = r->misses >= MISSES_MAX || made,
-                            .room = room_now(r),
-                            .ticket = r->ticket,
+                            .block = r->misses >= MISSES_MAX || offloaded,
+                            .reply_credit = credit_available(r),
+                            .user_id = r->user_id,
                             .writer =
-                                seat_writer(node, r->client ? r->client->id : r->origin_client),
-                            .lengthy = r->lengthy,
-                            .brief = brief,
-                            .made = made,
+                                replica_writer_id(node, r->client ? r->client->id : r->origin_client),
+                            .long_running = r->long_running,
+                            .cheap_only = cheap_only,
+                            .offloaded = offloaded,
                             .wait = &r->lock_wait};
-    ahead_tell(r, &o);
+    staged_fill_options(r, &o);
     buf_clear(&r->reply);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = r};
     crash_note_push(&note);
-    enum ran ran = seat_run(g, r->command, &r->args, o, &r->reply, &r->hold);
+    enum eval_result result = replica_evaluate(g, r->command, &r->args, o, &r->reply, &r->barrier);
     crash_note_pop(&note);
-    if (made) away_free(r);
-    return ran;
+    if (offloaded) offload_free(r);
+    return result;
 }
 
 static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    bool brief = slice_is_over(n) && heeds_slice(r);
-    enum ran ran = run(r, g, brief);
-    if (ran != RAN_MISSED && ran != RAN_LONG && ran != RAN_LOCKED) lock_order_leave(&r->claim);
-    switch (ran) {
-    case RAN_MISSED:
-        if (++r->misses >= MISSES_MAX && seat_may_read_away(r->command)) return goes_away(r, g);
+    bool cheap_only = slice_is_over(n) && is_time_sliced(r);
+    enum eval_result result = run(r, g, cheap_only);
+    if (result != EVAL_CACHE_MISS && result != EVAL_LONG_RUNNING && result != EVAL_LOCKED) lock_order_leave(&r->claim);
+    switch (result) {
+    case EVAL_CACHE_MISS:
+        if (++r->misses >= MISSES_MAX && replica_is_offloadable_read(r->command)) return start_offload(r, g);
         request_fetch(r, g);
-        return ATTEMPT_WAITS;
-    case RAN_LONG: return brief ? gives_way(r, g) : goes_away(r, g);
-    case RAN_LOCKED:
+        return ATTEMPT_WAITING;
+    case EVAL_LONG_RUNNING: return cheap_only ? wait_for_slice(r, g) : start_offload(r, g);
+    case EVAL_LOCKED:
         lock_order_add_key(g, r->command, &r->args, &n->view, &r->claim);
-        r->barred = true;
-        return waits_for(r, g, CAUSE_LOCK);
-    case RAN_LARGE: room_lacks(r); return ATTEMPT_WAITS;
-    case RAN_WAITS: park_begin(r, g); return ATTEMPT_WAITS;
-    case RAN_LATER: return ATTEMPT_WAITS;
-    case RAN_FOREIGN: went_abroad(r); return ATTEMPT_OVER;
-    case RAN_DONE: break;
+        r->lock_blocked = true;
+        return waits_for(r, g, WAIT_LOCK);
+    case EVAL_NEEDS_CREDIT: credit_request(r); return ATTEMPT_WAITING;
+    case EVAL_BLOCKED: key_wait_begin(r, g); return ATTEMPT_WAITING;
+    case EVAL_RETRY_LATER: return ATTEMPT_WAITING;
+    case EVAL_CROSS_GROUP: become_cross_group(r); return ATTEMPT_FINISHED;
+    case EVAL_DONE: break;
     }
-    if (await_is_word(r->command, buf_bytes(&r->reply))) r->hold = HOLD_NONE;
-    if (n->now > r->came && !r->command->awaits && !(r->command->flags & CMD_INTERNAL))
-        spans_add(&n->usage.queue, (n->now - r->came) / 1000);
-    request_notices(r, buf_bytes(&n->view.notices));
+    if (blocking_is_wakeup(r->command, buf_bytes(&r->reply))) r->barrier = BARRIER_NONE;
+    if (n->now > r->arrived_at && !r->command->blocks_on && !(r->command->flags & CMD_INTERNAL))
+        latency_histogram_add(&n->command_stats.queue, (n->now - r->arrived_at) / 1000);
+    request_set_messages(r, buf_bytes(&n->view.messages));
     request_evaluated(r);
-    return ATTEMPT_OVER;
+    return ATTEMPT_FINISHED;
 }
 
 enum attempt request_evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
-    if (!list_empty(&r->slice.link) || (!slice_admits(n, r->command) && heeds_slice(r)))
-        return gives_way(r, g);
-    bool locked = r->away && away_has_locks(r, g);
-    r->barred = false;
+    if (!list_empty(&r->slice.link) || (!slice_admits(n, r->command) && is_time_sliced(r)))
+        return wait_for_slice(r, g);
+    bool locked = r->offload && offload_has_locks(r, g);
+    r->lock_blocked = false;
     r->lock_wait = (struct lock_wait){0};
-    if (!group_begins(g) && !txn_answers_sealed(g, r->command))
-        return waits_for(r, g, CAUSE_LEADER);
-    if (seat_refuses_full(n, r->command, &r->args)) {
+    if (!group_accepts_commands(g) && !txn_allowed_when_sealed(g, r->command))
+        return waits_for(r, g, WAIT_LEADER);
+    if (replica_rejects_disk_full(n, r->command, &r->args)) {
         n->stats.refused_full++;
-        request_error(r, TEXT_FULL);
-        return ATTEMPT_OVER;
+        request_error(r, ERR_DISK_FULL);
+        return ATTEMPT_FINISHED;
     }
-    if (is_for_client(r) && !budget_left(n)) {
+    if (is_for_client(r) && !budget_available(n)) {
         n->stats.refused_memory++;
-        request_error(r, TEXT_MEMORY);
-        return ATTEMPT_OVER;
+        request_error(r, ERR_MEMORY_BUDGET);
+        return ATTEMPT_FINISHED;
     }
     if (!group_has_slots_of(g, r)) {
         if (!r->origin)
-            return waits_for(r, g, CAUSE_LEADER); /* for the map to say where it is now */
-        request_status(r, node_level(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
-        return ATTEMPT_OVER;
+            return waits_for(r, g, WAIT_LEADER); /* for the map to say where it is now */
+        request_fail(r, node_cluster_version(n) >= 3 ? WIRE_MOVED : WIRE_NOT_DONE);
+        return ATTEMPT_FINISHED;
     }
-    if (r->writes && !group_can_write(g)) return waits_for(r, g, CAUSE_APPLIED);
-    if (!locked && !txn_may_run(g, r->command, &r->args, r->came, &r->claim)) {
-        r->barred = !txn_is(r->command);
+    if (r->writes && !group_can_write(g)) return waits_for(r, g, WAIT_APPLY);
+    if (!locked && !txn_may_run(g, r->command, &r->args, r->arrived_at, &r->claim)) {
+        r->lock_blocked = !txn_is_group_command(r->command);
         r->lock_wait = txn_blocking_key(&g->locks, r->command, &r->args);
-        return waits_for(r, g, CAUSE_LOCK);
+        return waits_for(r, g, WAIT_LOCK);
     }
-    (void)waits_for(r, g, r->wait_replicas ? CAUSE_REPLICAS : CAUSE_APPLIED);
+    (void)waits_for(r, g, r->wait_replicas ? WAIT_REPLICAS : WAIT_APPLY);
     if (r->wait_replicas) return wait_evaluate(r, g, n->now >= r->deadline);
-    if (!ahead_write(r, g, away_made(r))) return ATTEMPT_WAITS;
+    if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
     if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
-    bool away = locked ? !away_made(r) : r->lengthy && seat_may_read_away(r->command);
-    if (!away) return evaluate(r, g);
+    bool offload = locked ? !offload_result(r) : r->long_running && replica_is_offloadable_read(r->command);
+    if (!offload) return evaluate(r, g);
     if (!locked) lock_order_leave(&r->claim); /* a long read needs its keys no longer */
-    r->barred = !away_look(r, g);
-    return r->barred ? waits_for(r, g, CAUSE_LOCK) : ATTEMPT_WAITS;
+    r->lock_blocked = !offload_step(r, g);
+    return r->lock_blocked ? waits_for(r, g, WAIT_LOCK) : ATTEMPT_WAITING;
 }
 
-static void request_fetched(void *ctx, struct space_fetch *f)
+static void request_fetched(void *ctx, struct layers_fetch *f)
 {
     struct request *r = ctx;
     struct node *n = r->node;
-    node_begin(n);
+    node_begin_event(n);
     r->state = REQUEST_WAITING;
-    if (f->result == ENGINE_E_IO && !rebuild_unread(n->group[r->group])) {
+    if (f->result == ENGINE_E_IO && !rebuild_on_read_error(n->group[r->group])) {
         buf_clear(&r->reply);
-        seat_reply_failed(&(struct reply){&r->reply, r->version});
+        replica_reply_io_error(&(struct reply){&r->reply, r->version});
         r->refused = true;
         request_done(r);
         return;
     }
-    if (r->gone) {
+    if (r->abandoned) {
         request_drop(r);
         return;
     }
-    group_signal(n->group[r->group], CAUSE_ANY);
+    group_signal(n->group[r->group], WAIT_ANY_REASON);
 }
 
 /* ---- forwarding ---- */
@@ -694,10 +694,10 @@ static void request_fetched(void *ctx, struct space_fetch *f)
 /* A transaction's parts are in nobody's order: one may wait for locks that another lets go of. Nor
  * are jobs: one must not wait for what another publishes; nor those who wait for keys, nor what is
  * asked of all groups for nobody's client. */
-uint64_t request_asker(const struct request *r)
+uint64_t request_order_id(const struct request *r)
 {
     if (r->client) return r->client->id;
-    bool alone = txn_is(r->command) || job_is(r->command) || await_is(r->command);
+    bool alone = txn_is_group_command(r->command) || job_is_internal_command(r->command) || blocking_is_internal(r->command);
     if (alone) return 1ull << 63 | r->id;
     if (!r->parent) return 0;
     return r->parent->client ? r->parent->client->id : 1ull << 63 | r->id;
@@ -710,26 +710,26 @@ bool request_forward(struct request *r, struct group *g)
     char text[24];
     uint16_t leader = group_leader_node(g);
     if (!leader || leader == n->identity.node || !peer_out_large(n, leader)) return false;
-    park_note_age(r);
+    key_wait_set_age(r);
 
     struct wire_command w = {.id = r->id,
-                             .client = request_asker(r),
+                             .client = request_order_id(r),
                              .group = g->id,
                              .slot_lo = r->slot_hi ? r->slot : 0,
                              .slot_hi = r->slot_hi,
                              .version = r->version,
                              .db = r->db,
-                             .ticket = MUTANT(MUTANT_TICKET_LOST) ? 0 : r->ticket,
+                             .user_id = MUTANT(MUTANT_USER_ID_LOST) ? 0 : r->user_id,
                              .traced = r->traced,
-                             .room = r->room,
-                             .memory = r->memory,
+                             .reply_credit = r->reply_credit,
+                             .shared_args = r->shared_args,
                              .args = r->args};
     if (r->wait_replicas) {
         wait_arguments(r, v, text);
         w.args = (struct cmd_args){v, 3};
     }
     peer_put_command(n->peers[leader], &w);
-    away_free(r);
+    offload_free(r);
     list_remove(&r->link);
     list_remove(&r->slice.link);
     list_push(&n->peers[leader]->forwarded, &r->link);
@@ -751,14 +751,14 @@ static bool same_group(const struct request *a, const struct request *b)
 /* Of what came later only that of its own group is waited for: elsewhere something may wait for
  * room, which it gets once all before it is answered (flow_control.c). Who finds that in its own group
  * comes too late (regains_its_turn). */
-bool request_follows(const struct client *c, const struct request *r)
+bool request_must_wait_in_pipeline(const struct client *c, const struct request *r)
 {
-    for (uint32_t i = 0; i < c->answer_count; i++) {
-        const struct request *o = client_answer_at(c, i)->request;
+    for (uint32_t i = 0; i < c->reply_count; i++) {
+        const struct request *o = client_reply_at(c, i)->request;
         if (!o || o == r || o->state == REQUEST_DONE) continue;
         if (o->seq < r->seq) return true;
         bool waits = o->state == REQUEST_WAITING || (o->children && !o->begun);
-        if (!waits && same_group(o, r)) return !o->wanted;
+        if (!waits && same_group(o, r)) return !o->credit_needed;
     }
     return false;
 }
@@ -766,22 +766,22 @@ bool request_follows(const struct client *c, const struct request *r)
 /* Its answer has not left, and nobody is harmed if it is asked for again. */
 static bool is_plain_read(const struct request *r)
 {
-    return r->keyed && seat_may_read_away(r->command) && !r->traced && !r->command->awaits;
+    return r->keyed && replica_is_offloadable_read(r->command) && !r->traced && !r->command->blocks_on;
 }
 
 /* May it be sent again? Not if something of its group that came later was done, or its leader keeps
  * that, to do it when there is room for the reply. What was only read is read again, behind it. */
-static bool regains_its_turn(const struct request *r)
+static bool may_resend_in_order(const struct request *r)
 {
     const struct client *c = r->client;
-    for (int takes_back = 0; takes_back < 2; takes_back++) {
-        for (uint32_t i = (uint32_t)(r->seq - c->answer_seq) + 1; i < c->answer_count; i++) {
-            struct request *o = client_answer_at(c, i)->request;
+    for (int requeue_reads = 0; requeue_reads < 2; requeue_reads++) {
+        for (uint32_t i = (uint32_t)(r->seq - c->reply_seq) + 1; i < c->reply_count; i++) {
+            struct request *o = client_reply_at(c, i)->request;
             if (!o || !same_group(o, r) ||
-                !(o->state == REQUEST_DONE ? !o->refused : o->wanted > 0))
+                !(o->state == REQUEST_DONE ? !o->refused : o->credit_needed > 0))
                 continue;
             if (o->state != REQUEST_DONE || !is_plain_read(o)) return false;
-            if (takes_back) wait_again(o);
+            if (requeue_reads) requeue(o);
         }
     }
     return true;
@@ -789,12 +789,12 @@ static bool regains_its_turn(const struct request *r)
 
 /* It was merged into another, which its members did only once all of them had everything on disk.
  * What concerns all groups has perhaps met its heir before it had its data. */
-static void group_is_gone(struct request *r)
+static void group_was_merged(struct request *r)
 {
     if (r->wait_replicas)
-        request_wait_answer(r, r->wait_replicas - 1);
+        request_wait_reply(r, r->wait_replicas - 1);
     else
-        request_status(r, WIRE_NOT_DONE);
+        request_fail(r, WIRE_NOT_DONE);
 }
 
 /* A later command of the same connection was executed in the request's group, so the request cannot
@@ -802,72 +802,72 @@ static void group_is_gone(struct request *r)
  * different groups, and the request waits until the local cluster map shows that. */
 static void was_overtaken(struct request *r, struct group *g)
 {
-    if (!r->moved) return request_status(r, WIRE_NOT_DONE);
-    (void)waits_for(r, g, CAUSE_LEADER);
-    group_busy(g);
+    if (!r->moved) return request_fail(r, WIRE_NOT_DONE);
+    (void)waits_for(r, g, WAIT_LEADER);
+    group_mark_active(g);
 }
 
 /* One try at a waiting request. */
 static void request_try(struct request *r, struct group *g)
 {
     if (r->state != REQUEST_WAITING) return;
-    if (r->gone) {
+    if (r->abandoned) {
         request_drop(r);
         return;
     }
-    if (r->command->awaits && g->node->call->abandoned(r) && !MUTANT(MUTANT_BLOCK_UNPROBED)) {
-        request_error(r, TEXT_ABANDONED);
+    if (r->command->blocks_on && g->node->router_hooks->abandoned(r) && !MUTANT(MUTANT_BLOCK_UNPROBED)) {
+        request_error(r, ERR_CLIENT_DISCONNECTED);
         return;
     }
-    if (r->called_off) {
+    if (r->cancelled) {
         request_error(r, TXN_LOST);
         return;
     }
-    if (r->slot_hi && !r->origin) spread_narrow(r);
+    if (r->slot_hi && !r->origin) fanout_narrow(r);
     if (r->keyed && !r->origin && g->node->slot_group[r->slot] != g->id) { /* it was split off */
         r->moved = false;
         request_start(r, g->node->slot_group[r->slot]);
         return;
     }
-    if (r->wait_replicas && r->parent && r->parent->gone) {
-        request_wait_answer(r, 0);
+    if (r->wait_replicas && r->parent && r->parent->abandoned) {
+        request_wait_reply(r, 0);
         return;
     }
-    if (!r->keyed && (g->heir || ring_is_merged_away(&g->row))) {
-        group_is_gone(r);
+    if (!r->keyed && (g->merged_into || ring_is_merged_away(&g->row))) {
+        group_was_merged(r);
         return;
     }
-    const struct request *asked = r->parent ? r->parent : r;
-    if (asked->client && request_follows(asked->client, asked))
-        return away_free(r), (void)waits_for(r, g, CAUSE_TURN); /* it may want my keys */
+    const struct request *root = r->parent ? r->parent : r;
+    if (root->client && request_must_wait_in_pipeline(root->client, root))
+        return offload_free(r), (void)waits_for(r, g, WAIT_PIPELINE); /* it may want my keys */
     if (r->parent) r->parent->begun = true;
-    if (r->client && r->sent && !regains_its_turn(r)) return was_overtaken(r, g);
+    if (r->client && r->sent && !may_resend_in_order(r)) return was_overtaken(r, g);
     if (group_serves(g)) {
-        bool unread = r->large || (r->client && !client_takes(r->client, r));
-        if (unread && r->age) away_free(r); /* nobody else waits for a client */
-        (void)(unread ? waits_for(r, g, CAUSE_READER) : request_evaluate(r, g));
+        bool unread = r->awaits_credit || (r->client && !client_can_take_reply(r->client, r));
+        if (unread && r->age) offload_free(r); /* nobody else waits for a client */
+        (void)(unread ? waits_for(r, g, WAIT_REPLY_CREDIT) : request_evaluate(r, g));
         return;
     }
     lock_order_leave(&r->claim);
     if (r->origin) {
-        if (group_is_elected(g)) return (void)waits_for(r, g, CAUSE_LEADER);
-        request_status(r, WIRE_NOT_DONE);
+        if (group_is_elected(g)) return (void)waits_for(r, g, WAIT_LEADER);
+        request_fail(r, WIRE_NOT_DONE);
         return;
     }
     if (request_forward(r, g)) {
         r->sent = true;
         return;
     }
-    (void)waits_for(r, g, CAUSE_LEADER);
+    (void)waits_for(r, g, WAIT_LEADER);
     const struct peer *leader = g->node->peers[group_leader_node(g)];
-    if (leader && leader->out_ready) group_busy(g); /* the way there is full */
+    if (leader && leader->out_ready) group_mark_active(g); /* the way there is full */
 }
 
 /* Returns true if a retry would only find the same key locked again. The first waiter that takes a
  * released key thereby keeps the others asleep. */
-static bool is_still_locked_out(const struct request *r, const struct group *g)
+static bool is_still_lock_blocked(const struct request *r, const struct group *g)
 {
-    return r->cause == CAUSE_LOCK && !r->gone && !r->called_off &&
+    return r->wait_reason == WAIT_LOCK && !r->abandoned && !r->cancelled &&
            locks_still_block(&g->locks, &r->lock_wait);
 }
 
@@ -878,23 +878,23 @@ void request_retry_group(struct group *g)
     g->signalled = 0;
     for (struct list *l; (l = before->next) != &g->waiting;) {
         struct request *r = LIST_OF(l, struct request, link);
-        if (r->cause & (over | g->signalled) && !is_still_locked_out(r, g)) request_try(r, g);
+        if (r->wait_reason & (over | g->signalled) && !is_still_lock_blocked(r, g)) request_try(r, g);
         if (g->node->dead) return;
         if (before->next == l) before = l; /* else what came behind it has its place */
     }
-    if (list_empty(&g->waiting)) g->awaited = 0;
+    if (list_empty(&g->waiting)) g->wait_reasons = 0;
 }
 
 /* Of causes that lie outside of the group: the end of any other is an event of its own. */
-static bool has_cause(const struct request *r, struct group *g)
+static bool wait_reason_holds(const struct request *r, struct group *g)
 {
-    const struct request *asked = r->parent ? r->parent : r;
-    if (r->cause == CAUSE_TURN) return asked->client && request_follows(asked->client, asked);
-    if (r->cause == CAUSE_LEADER)
+    const struct request *root = r->parent ? r->parent : r;
+    if (r->wait_reason == WAIT_PIPELINE) return root->client && request_must_wait_in_pipeline(root->client, root);
+    if (r->wait_reason == WAIT_LEADER)
         return group_serves(g) || !peer_out(g->node, group_leader_node(g));
-    if (r->cause == CAUSE_LOCK)
-        return g->locks.owners || r->claim || g->alone_at || g->look.at <= g->quiet_until + TICK;
-    return r->cause != CAUSE_ANY;
+    if (r->wait_reason == WAIT_LOCK)
+        return g->locks.owners || r->claim || g->reshape_position || g->tick_timer.at <= g->txn_pause_until + TICK;
+    return r->wait_reason != WAIT_ANY_REASON;
 }
 
 void requests_check(struct node *n)
@@ -903,19 +903,19 @@ void requests_check(struct node *n)
         struct group *g = n->group[i];
         for (struct list *l = g->waiting.next; l != &g->waiting && !g->busy; l = l->next) {
             const struct request *r = LIST_OF(l, struct request, link);
-            ASSERT(r->cause & g->awaited);
-            ASSERT(r->state != REQUEST_WAITING || r->cause & g->signalled || has_cause(r, g));
+            ASSERT(r->wait_reason & g->wait_reasons);
+            ASSERT(r->state != REQUEST_WAITING || r->wait_reason & g->signalled || wait_reason_holds(r, g));
         }
     }
 }
 
 /* ---- from peers ---- */
 
-void request_remote(struct peer *p, struct io_conn *conn, const struct wire_command *w,
-                    struct value *frame)
+void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,
+                    struct shared_buf *frame)
 {
     struct node *n = p->node;
-    struct group *g = group_named(n, w->group);
+    struct group *g = group_find(n, w->group);
     const struct command *cmd = command_find(&w->args, NULL);
     struct reply none = {&n->scratch2, w->version};
 
@@ -923,7 +923,7 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     buf_clear(&n->scratch2);
     int64_t wait = 0, timeout = 0;
     bool admitted =
-        gate_admits(&(struct gate){GATE_PEER, .level = RING_LEVEL}, cmd, &w->args, &none);
+        admission_check(&(struct admission){ADMISSION_PEER, .cluster_version = CLUSTER_VERSION}, cmd, &w->args, &none);
     bool waits = admitted && cmd->kind == CMD_IS_WAIT;
     if (waits)
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
@@ -942,96 +942,96 @@ void request_remote(struct peer *p, struct io_conn *conn, const struct wire_comm
     r->args = w->args;
     r->version = w->version;
     r->db = w->db;
-    r->ticket = w->ticket;
+    r->user_id = w->user_id;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
-    request_until(r, n->now + REQUEST_DEADLINE);
+    request_set_deadline(r, n->now + REQUEST_DEADLINE);
     r->traced = w->traced;
     int32_t slot = route_slot(n, cmd, &w->args);
     r->keyed = slot >= 0 || w->slot_hi;
     r->slot = slot >= 0 ? (uint16_t)slot : w->slot_lo;
     r->slot_hi = slot >= 0 ? 0 : w->slot_hi;
     if (waits) r->wait_replicas = wait_count(g, wait);
-    if (waits) request_until(r, wait_deadline(n, timeout));
-    r->room = w->room < REPLY_MAX ? (size_t)w->room : REPLY_MAX;
-    if (!order_follows(r)) {
+    if (waits) request_set_deadline(r, wait_deadline(n, timeout));
+    r->reply_credit = w->reply_credit < REPLY_MAX ? (size_t)w->reply_credit : REPLY_MAX;
+    if (!order_queue_behind(r)) {
         request_wait(r, g);
-        bool in_turn = cmd->kind != CMD_IS_LOCK || !(g->signalled & CAUSE_LOCK);
-        if (in_turn && request_evaluate(r, g) == ATTEMPT_OVER) return;
-        order_waits(r);
+        bool in_turn = cmd->kind != CMD_IS_LOCK || !(g->signalled & WAIT_LOCK);
+        if (in_turn && request_evaluate(r, g) == ATTEMPT_FINISHED) return;
+        order_become_head(r);
     }
     /* It waits: the frame's bytes do not, unless it is all that is in them. */
     struct cmd_args borrowed = r->args;
     uint64_t deadline = r->deadline;
-    if (frame && args_size(&borrowed) > BULK_FROM) {
+    if (frame && args_size(&borrowed) > WIRE_CHUNK_BYTES) {
         size_t array = borrowed.count * sizeof *borrowed.v;
         r->args.v = memcpy(buf_reserve(&r->bytes, array), borrowed.v, array);
-        r->memory = value_keep(frame);
+        r->shared_args = shared_buf_retain(frame);
         return;
     }
-    request_take(r, cmd, &borrowed, w->version);
+    request_set_command(r, cmd, &borrowed, w->version);
     r->deadline = deadline;
 }
 
-static void remote_ready(struct request *r, enum hold_state state)
+static void release_evaluated(struct request *r, enum barrier_state state)
 {
-    if (state == HOLD_READY)
+    if (state == BARRIER_READY)
         request_done(r);
     else if (r->origin)
-        request_status(r, state == HOLD_UNKNOWN ? WIRE_UNKNOWN : WIRE_NOT_DONE);
-    else if (state == HOLD_UNKNOWN)
-        request_status(r, WIRE_UNKNOWN);
+        request_fail(r, state == BARRIER_UNKNOWN ? WIRE_UNKNOWN : WIRE_NOT_DONE);
+    else if (state == BARRIER_UNKNOWN)
+        request_fail(r, WIRE_UNKNOWN);
     else
-        wait_again(r); /* mine, with its arguments: it is simply tried again */
+        requeue(r); /* mine, with its arguments: it is simply tried again */
 }
 
 /* Requests that were evaluated here, and may be answered by now. */
-void request_release_remote(struct node *n)
+void request_release_evaluated(struct node *n)
 {
     struct list *next;
-    for (struct list *l = n->remote.next; l != &n->remote; l = next) {
+    for (struct list *l = n->evaluated_requests.next; l != &n->evaluated_requests; l = next) {
         next = l->next;
         struct request *r = LIST_OF(l, struct request, link);
-        enum hold_state state = hold_state(n, &r->hold);
-        if (state == HOLD_WAIT) continue;
+        enum barrier_state state = barrier_state(n, &r->barrier);
+        if (state == BARRIER_WAIT) continue;
         if (slice_is_over(n)) {
-            n->advanced = true;
+            n->replies_ready = true;
             return;
         }
         size_t size = r->reply.size;
-        remote_ready(r, state);
+        release_evaluated(r, state);
         slice_spend(n, 0, size);
-        budget_look(n);
+        budget_refresh(n);
     }
 }
 
 /* The leader says how far its log goes that the reply tells of. */
-static void note_seen(struct request *r, uint64_t upto)
+static void note_seen(struct request *r, uint64_t visible_position)
 {
-    struct group *g = group_named(r->node, r->group);
+    struct group *g = group_find(r->node, r->group);
     struct client *c = r->parent ? r->parent->client : r->client;
-    r->hold.upto = upto;
-    if (g && upto > g->told) g->told = upto;
-    if (c) client_saw(c, r->group, upto);
+    r->barrier.visible_position = visible_position;
+    if (g && visible_position > g->seen_position) g->seen_position = visible_position;
+    if (c) client_raise_read_floor(c, r->group, visible_position);
 }
 
-void request_replied(struct peer *p, const struct wire_reply *w)
+void request_on_reply(struct peer *p, const struct wire_reply *w)
 {
     struct node *n = p->node;
     struct request *r = map_get(&n->requests_by_id, w->id);
     if (!r || r->state != REQUEST_FORWARDED) { /* given up meanwhile, and done all the same */
-        buf_append_bytes(&n->notices, w->notices);
+        buf_append_bytes(&n->messages, w->messages);
         return;
     }
-    if (w->status == WIRE_LARGE) {
-        request_nudge_line(r->client);
-        room_wanted(r, w->reply);
+    if (w->status == WIRE_NEEDS_CREDIT) {
+        request_wake_pipeline(r->client);
+        credit_on_request(r, w->reply);
         return;
     }
     unmap(r);
-    if (w->status == WIRE_DONE && !wait_asks_again(r, w->reply)) {
+    if (w->status == WIRE_DONE && !wait_should_resend(r, w->reply)) {
         r->refused |= last_reply_is(w->reply); /* or regains_its_turn would resend it */
-        note_seen(r, w->upto);
-        request_notices(r, w->notices);
+        note_seen(r, w->visible_position);
+        request_set_messages(r, w->messages);
         buf_clear(&r->reply);
         if (r->traced)
             trace_reply(r, w->reply);
@@ -1039,12 +1039,12 @@ void request_replied(struct peer *p, const struct wire_reply *w)
             buf_append_bytes(&r->reply, w->reply);
         request_done(r);
     } else if (w->status == WIRE_UNKNOWN && r->writes) {
-        request_status(r, WIRE_UNKNOWN);
-    } else if (w->status == WIRE_FOREIGN) {
-        went_abroad(r);
+        request_fail(r, WIRE_UNKNOWN);
+    } else if (w->status == WIRE_CROSS_GROUP) {
+        become_cross_group(r);
     } else {
         r->moved = w->status == WIRE_MOVED;
-        wait_again(r);
+        requeue(r);
     }
 }
 
@@ -1056,9 +1056,9 @@ void request_peer_lost(struct peer *p)
         unmap(r);
         r->state = REQUEST_WAITING;
         if (r->writes) {
-            request_status(r, WIRE_UNKNOWN);
+            request_fail(r, WIRE_UNKNOWN);
         } else {
-            wait_again(r);
+            requeue(r);
         }
     }
 }
@@ -1070,30 +1070,30 @@ static void conn_lost(struct list *requests, const struct io_conn *conn)
         next = l->next;
         if (r->origin_conn != conn) continue;
         r->origin_conn = NULL;
-        r->gone = r->large || !r->writes; /* else it may be done all the same */
-        park_end(r);
-        request_nudge(r);
+        r->abandoned = r->awaits_credit || !r->writes; /* else it may be done all the same */
+        key_wait_end(r);
+        request_wake(r);
     }
 }
 
 void request_conn_lost(struct node *n, struct io_conn *conn)
 {
     conn_lost(&n->requests, conn);
-    conn_lost(&n->resting, conn);
-    for (uint32_t i = 0; i < n->group_count; i++) seat_wake_all(n->group[i]);
+    conn_lost(&n->parked_requests, conn);
+    for (uint32_t i = 0; i < n->group_count; i++) replica_wake_all(n->group[i]);
 }
 
 /* ---- time, and the end ---- */
 
 /* The request has reached its leader, so a write may still take effect. */
-static void give_up_unanswered(struct request *r)
+static void time_out_in_flight(struct request *r)
 {
     enum wire_status status = r->writes ? WIRE_UNKNOWN : WIRE_NOT_DONE;
-    const struct group *g = group_named(r->node, r->group);
+    const struct group *g = group_find(r->node, r->group);
     if (g && group_leader_is_reachable(g))
-        end_with_status(r, status, r->writes ? TEXT_SLOW_WRITE : TEXT_SLOW_READ);
+        end_with_status(r, status, r->writes ? ERR_WRITE_TIMEOUT : ERR_READ_TIMEOUT);
     else
-        end_with_status(r, status, r->writes ? TEXT_UNKNOWN : TEXT_NO_LEADER);
+        end_with_status(r, status, r->writes ? ERR_OUTCOME_UNKNOWN : ERR_NO_LEADER);
 }
 
 /* It may be gone afterwards, and its parent, which stands before it in node->requests. */
@@ -1106,9 +1106,9 @@ static void request_expired(struct request *r)
     switch (r->state) {
     case REQUEST_WAITING:
         if (r->origin)
-            request_status(r, WIRE_NOT_DONE);
+            request_fail(r, WIRE_NOT_DONE);
         else
-            give_up(r);
+            time_out(r);
         break;
     case REQUEST_RUNNING:
         if (r->children) break; /* they have deadlines of their own */
@@ -1117,11 +1117,11 @@ static void request_expired(struct request *r)
             request_done(r);
             break;
         }
-        give_up_unanswered(r);
+        time_out_in_flight(r);
         break;
     case REQUEST_FORWARDED:
-        if (r->wanted) room_call_off(r, false);
-        give_up_unanswered(r);
+        if (r->credit_needed) credit_cancel(r, false);
+        time_out_in_flight(r);
         break;
     default: break;
     }
@@ -1131,36 +1131,36 @@ static void request_expired(struct request *r)
  * that node would know neither the cause nor that nothing was executed. */
 static bool is_refused_early(const struct request *r)
 {
-    if (r->state != REQUEST_WAITING || r->node->now + REFUSAL_LEAD <= r->deadline) return false;
-    if (r->barred) return true;
-    bool in_progress = r->away || r->ahead || r->large || r->wait_replicas;
-    return r->origin && !in_progress && is_for_client(r) && !txn_is(r->command) &&
+    if (r->state != REQUEST_WAITING || r->node->now + EARLY_REJECT_MARGIN <= r->deadline) return false;
+    if (r->lock_blocked) return true;
+    bool in_progress = r->offload || r->staged || r->awaits_credit || r->wait_replicas;
+    return r->origin && !in_progress && is_for_client(r) && !txn_is_group_command(r->command) &&
            group_serves(r->node->group[r->group]);
 }
 
 /* It waits for its own client to read, or for one before it: no time passes for it. */
-static bool time_stands_still(const struct request *r)
+static bool deadline_is_paused(const struct request *r)
 {
     const struct client *c = r->parent ? r->parent->client : r->client;
-    return r->origin ? r->large || (r->follows && !order_is_locked_out(r)) : c && client_lags(c);
+    return r->origin ? r->awaits_credit || (r->order_follower && !order_head_is_lock_blocked(r)) : c && client_is_slow_reader(c);
 }
 
 /* Nearly all end long before their time, so they share one alarm. */
-void request_deadlines(struct alarm *node_deadlines)
+void request_check_deadlines(struct timer *timer)
 {
-    struct node *n = LIST_OF(node_deadlines, struct node, deadlines);
-    uint64_t before = n->deadlines_at, soonest = before + n->request_count * DEADLINES_REST;
+    struct node *n = LIST_OF(timer, struct node, deadline_timer);
+    uint64_t before = n->deadlines_checked_at, soonest = before + n->request_count * DEADLINE_CHECK_NS_PER_REQUEST;
     struct list *next;
-    if (n->now < soonest) return alarm_set(&n->alarms, &n->deadlines, soonest);
-    n->deadlines_at = n->now;
+    if (n->now < soonest) return timer_set(&n->timers, &n->deadline_timer, soonest);
+    n->deadlines_checked_at = n->now;
     for (struct list *l = n->requests.next; l != &n->requests; l = next) {
         next = l->next;
         struct request *r = LIST_OF(l, struct request, all);
-        uint64_t passed = n->now - (r->came > before && r->came <= n->now ? r->came : before);
-        bool still = time_stands_still(r) && r->deadline < UINT64_MAX - passed;
-        request_until(r, r->deadline + (still ? passed : 0));
+        uint64_t passed = n->now - (r->arrived_at > before && r->arrived_at <= n->now ? r->arrived_at : before);
+        bool paused = deadline_is_paused(r) && r->deadline < UINT64_MAX - passed;
+        request_set_deadline(r, r->deadline + (paused ? passed : 0));
         if (is_refused_early(r))
-            give_up(r);
+            time_out(r);
         else if (n->now > r->deadline)
             request_expired(r);
     }
@@ -1169,46 +1169,46 @@ void request_deadlines(struct alarm *node_deadlines)
 void request_client_gone(struct node *n, struct client *c)
 {
     (void)n;
-    for (uint32_t i = 0; i < c->answer_count; i++) {
-        struct request *r = client_answer_at(c, i)->request;
+    for (uint32_t i = 0; i < c->reply_count; i++) {
+        struct request *r = client_reply_at(c, i)->request;
         if (!r) continue;
-        bool pops = r->state == REQUEST_FORWARDED && r->command->awaits;
-        if (r->wanted || pops) room_call_off(r, !pops);
+        bool pops = r->state == REQUEST_FORWARDED && r->command->blocks_on;
+        if (r->credit_needed || pops) credit_cancel(r, !pops);
         r->client = NULL;
-        r->gone = true;
+        r->abandoned = true;
         bool unread = r->state == REQUEST_FORWARDED && !r->writes;
         bool idle =
-            r->state == REQUEST_DONE || r->state == REQUEST_WAITING || (r->blocked && r->rests);
+            r->state == REQUEST_DONE || r->state == REQUEST_WAITING || (r->blocked && r->parked);
         if (idle || unread)
             request_free(r);
         else
-            request_nudge(r);
+            request_wake(r);
     }
 }
 
 void request_free_all(struct node *n)
 {
-    list_join(&n->requests, &n->resting);
+    list_join(&n->requests, &n->parked_requests);
     while (!list_empty(&n->requests)) {
         struct request *r = LIST_OF(n->requests.next, struct request, all);
-        if (r->done && (txn_is(r->command) || job_is(r->command)))
-            r->done(r->done_ctx, outcome_of((struct bytes){0}));
+        if (r->done && (txn_is_group_command(r->command) || job_is_internal_command(r->command)))
+            r->done(r->done_ctx, reply_parse((struct bytes){0}));
         request_free(r);
     }
     map_deinit(&n->requests_by_id);
-    map_deinit(&n->first_of);
+    map_deinit(&n->order_heads);
     struct list *spare;
-    while ((spare = list_pop(&n->spare_requests))) request_end(LIST_OF(spare, struct request, all));
+    while ((spare = list_pop(&n->spare_requests))) request_destroy(LIST_OF(spare, struct request, all));
 }
 
 /* A LOCK that still waits must not begin what has ended. */
-void request_call_off_locks(struct group *g, struct txn_id id)
+void request_cancel_locks(struct group *g, struct txn_id id)
 {
     struct txn_id other;
     for (struct list *l = g->waiting.next; l != &g->waiting; l = l->next) {
         struct request *r = LIST_OF(l, struct request, link);
         if (r->command->kind == CMD_IS_LOCK && txn_get_id(r->args.v[2], &other) &&
             txn_equal(id, other))
-            r->called_off = true;
+            r->cancelled = true;
     }
 }

@@ -12,24 +12,24 @@ static bool code_of(const struct command *cmd, const struct cmd_args *a, struct 
     return cmd->kind == CMD_IS_EVAL;
 }
 
-void script_note_abroad(struct node *n, const struct command *cmd, const struct cmd_args *a,
-                        bool abroad)
+void script_note_cross_group(struct node *n, const struct command *cmd, const struct cmd_args *a,
+                        bool cross_group)
 {
     struct bytes code;
-    if (code_of(cmd, a, &code)) script_engine_note_abroad(n->scripts.engine, code, abroad);
+    if (code_of(cmd, a, &code)) script_engine_set_cross_group(n->scripts.engine, code, cross_group);
 }
 
-bool script_goes_abroad(struct node *n, const struct command *cmd, const struct cmd_args *a)
+bool script_known_cross_group(struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
     struct bytes code;
-    return code_of(cmd, a, &code) && script_engine_is_abroad(n->scripts.engine, code);
+    return code_of(cmd, a, &code) && script_engine_is_cross_group(n->scripts.engine, code);
 }
 
 /* A command with more keys is a transaction, even if all are of one group: then they are locked and
  * read in pieces (txn_coordinator.c). */
-#define KEYS_AT_ONCE 2000
+#define SINGLE_COMMAND_KEYS_MAX 2000
 
-struct keys_at {
+struct key_locator {
     struct node *n;
     int32_t group; /* -1: none yet; -2: of different groups */
     int32_t slot;  /* of the first key */
@@ -39,7 +39,7 @@ struct keys_at {
 
 static void keys_each(void *ctx, struct bytes key)
 {
-    struct keys_at *k = ctx;
+    struct key_locator *k = ctx;
     uint16_t slot = slot_of(key);
     int32_t group = (int32_t)k->n->slot_group[slot];
     k->count++;
@@ -57,7 +57,7 @@ static enum slot_found slot_named(const struct command *cmd, const struct cmd_ar
                                   int32_t *slot)
 {
     int64_t v;
-    bool cursor = cmd->spread == CMD_SPREAD_CURSOR, transaction = cmd->kind == CMD_IS_BATCH;
+    bool cursor = cmd->fanout == CMD_FANOUT_CURSOR, transaction = cmd->kind == CMD_IS_BATCH;
     if (!cursor && (transaction || !(cmd->parent && cmd->first == 0))) return SLOT_NONE;
     if (!bytes_to_i64(a->v[cursor ? 1 : 2], &v) || v < 0) return SLOT_BAD;
     if (cursor) v >>= SCAN_HASH_BITS;
@@ -67,7 +67,7 @@ static enum slot_found slot_named(const struct command *cmd, const struct cmd_ar
 }
 
 /* Its keys; of a transaction those of all its commands, and those that are watched. */
-static bool keys_of(const struct command *cmd, const struct cmd_args *a, struct keys_at *k)
+static bool keys_of(const struct command *cmd, const struct cmd_args *a, struct key_locator *k)
 {
     if (cmd->kind != CMD_IS_BATCH) return cmd->first && command_keys(cmd, a, keys_each, k);
     multi_keys(a, keys_each, k);
@@ -76,10 +76,10 @@ static bool keys_of(const struct command *cmd, const struct cmd_args *a, struct 
 
 int32_t route_slot(struct node *n, const struct command *cmd, const struct cmd_args *a)
 {
-    struct keys_at k = {n, -1, -1, false, 0};
+    struct key_locator k = {n, -1, -1, false, 0};
     struct cmd_args request;
     if (cmd->flags & (CMD_SYSTEM | CMD_GROUP)) return -1;
-    cmd = once_request(cmd, a, &request);
+    cmd = idempotency_unwrap(cmd, a, &request);
     if (slot_named(cmd, &request, &k.slot) != SLOT_NONE) return k.slot;
     return keys_of(cmd, &request, &k) ? k.slot : -1;
 }
@@ -90,33 +90,33 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
                           int32_t *slot, struct reply *out)
 {
     struct node *n = c->node;
-    struct keys_at k = {n, -1, -1, false, 0};
+    struct key_locator k = {n, -1, -1, false, 0};
     struct cmd_args request;
 
     *slot = -1;
     if (cmd->flags & CMD_SYSTEM) return n->group[0]; /* which keeps the cluster map */
-    cmd = once_request(cmd, a, &request);
+    cmd = idempotency_unwrap(cmd, a, &request);
     switch (slot_named(cmd, &request, slot)) {
     case SLOT_FOUND: return n->group[n->slot_group[*slot]];
     case SLOT_BAD: reply_error(out, "ERR Invalid slot"); return NULL;
     case SLOT_NONE: break;
     }
-    if (script_is(cmd) && !script_check_keys(&request, out)) return NULL;
-    bool sound = keys_of(cmd, &request, &k) || cmd->flags & CMD_PUBLISH;
+    if (command_is_script(cmd) && !script_check_keys(&request, out)) return NULL;
+    bool valid = keys_of(cmd, &request, &k) || cmd->flags & CMD_PUBLISH;
     bool keyless = k.group == -1 && script_needs_no_keys(cmd, &request);
-    if (!sound && cmd->flags & CMD_NUMKEYS && request.count == a->count && !script_is(cmd))
+    if (!valid && cmd->flags & CMD_NUMKEYS && request.count == a->count && !command_is_script(cmd))
         return n->group[0]; /* any will do: the command says what is wrong before it reads */
-    if (!sound || (k.group == -1 && !keyless)) {
+    if (!valid || (k.group == -1 && !keyless)) {
         reply_error(out, ERR_SYNTAX);
         return NULL;
     }
     *slot = k.slot;
     if (k.too_long)
         reply_error(out, "ERR key is longer than 64 KiB, the limit in synod");
-    else if (k.group == -2 || keyless || k.count > KEYS_AT_ONCE ||
-             (cmd->kind == CMD_IS_BATCH && script_walks(cmd, &request)) ||
-             script_goes_abroad(n, cmd, &request))
-        *slot = SLOT_SEVERAL;
+    else if (k.group == -2 || keyless || k.count > SINGLE_COMMAND_KEYS_MAX ||
+             (cmd->kind == CMD_IS_BATCH && script_scans_keyspace(cmd, &request)) ||
+             script_known_cross_group(n, cmd, &request))
+        *slot = SLOT_CROSS_GROUP;
     else
         return n->group[k.group];
     return NULL;
@@ -125,7 +125,7 @@ struct group *route_group(struct client *c, const struct command *cmd, const str
 struct group *route_keys(struct node *n, const struct command *cmd, const struct cmd_args *a,
                          uint16_t *slot)
 {
-    struct keys_at k = {n, -1, -1, false, 0};
+    struct key_locator k = {n, -1, -1, false, 0};
     if (!keys_of(cmd, a, &k) || k.group < 0) return NULL;
     *slot = (uint16_t)k.slot;
     return n->group[k.group];

@@ -18,35 +18,35 @@ struct request;
 
 /* Called once; the outcome's bytes are borrowed until it returns. When the node ends it is called,
  * with UNKNOWN, for the parts of transactions, cuts and jobs alone. */
-typedef void call_done(void *ctx, struct outcome got);
+typedef void router_done_fn(void *ctx, struct parsed_reply outcome);
 
-struct call {
+struct router_command {
     const char *name;        /* of the command, in full: "synod|lock" */
     const struct bytes *arg; /* what follows the name; copied */
     uint32_t count;
-    call_done *done; /* NULL: nobody waits for the answer */
+    router_done_fn *done; /* NULL: nobody waits for the answer */
     void *ctx;
     struct buf *report; /* gets what the leader's trace says, before done is called; or NULL */
-    uint64_t *upto;     /* likewise: whoever has applied that has all that the answer tells */
-    uint64_t within;    /* ns; 0: as long as any request may take */
+    uint64_t *visible_position;     /* likewise: whoever has applied that has all that the answer tells */
+    uint64_t timeout_ns;    /* ns; 0: as long as any request may take */
     uint8_t db;
 };
 
 /* To a group, whatever slots it has. `done` is called before this returns only if no such group is
  * known. */
-void call_group(struct node *n, uint32_t group, const struct call *c);
+void router_send(struct node *n, uint32_t group, const struct router_command *c);
 /* To the group that has this slot by then. The request lives until `done` has returned. */
-struct request *call_slot(struct node *n, uint16_t slot, const struct call *c);
+struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct router_command *c);
 /* A part of what `parent` asks of several groups; its reply is added to the parent's (fanout.c). */
-struct request *call_part(struct request *parent, const struct command *cmd,
+struct request *router_send_child(struct request *parent, const struct command *cmd,
                           const struct cmd_args *a, uint32_t group);
 /* One that is sent nowhere: a coordinator on this node sees to it, and ends it by request_done. */
-struct request *call_own(struct node *n, const struct call *c);
+struct request *router_new_local(struct node *n, const struct router_command *c);
 
-static inline void call_ask(struct node *n, uint32_t group, const char *name,
-                            const struct bytes *arg, uint32_t count, call_done *done, void *ctx)
+static inline void router_send_args(struct node *n, uint32_t group, const char *name,
+                            const struct bytes *arg, uint32_t count, router_done_fn *done, void *ctx)
 {
-    call_group(n, group, &(struct call){name, arg, count, done, .ctx = ctx});
+    router_send(n, group, &(struct router_command){name, arg, count, done, .ctx = ctx});
 }
 
 #endif

@@ -12,18 +12,18 @@
 #include "redis/internal/write_set.h"
 #include "redis/internal/participant.h"
 
-struct ahead {
-    uint32_t group, era; /* for which all this is */
+struct staged_write {
+    uint32_t group, term; /* for which all this is */
     uint64_t position;   /* of the last piece */
     uint64_t sent_at, next_at;
-    uint64_t others; /* commands done here by then */
-    size_t piece;    /* bytes */
-    struct content_ahead content;
+    uint64_t evaluated_before; /* commands done here by then */
+    size_t piece_bytes;    /* bytes */
+    struct staged_string staged_string;
     struct bytes effects; /* empty: it is the string */
-    struct made_ahead made;
+    struct write_set_staging staged_effects;
 };
 
-struct bytes ahead_string(const struct command *cmd, const struct cmd_args *a)
+struct bytes staged_string_arg(const struct command *cmd, const struct cmd_args *a)
 {
     for (uint32_t i = cmd->first + 1u; cmd->flags & CMD_STORES && i < a->count; i++)
         if (a->v[i].size > SHARD_BATCH_MAX && a->v[i].size <= COMMAND_VALUE_MAX) return a->v[i];
@@ -31,73 +31,73 @@ struct bytes ahead_string(const struct command *cmd, const struct cmd_args *a)
 }
 
 static struct bytes large_effects(const struct request *r, const struct group *g,
-                                  const struct made *made)
+                                  const struct offload_result *offloaded)
 {
-    struct bytes effects = made ? made->effects : txn_applies(&g->locks, r->command, &r->args);
+    struct bytes effects = offloaded ? offloaded->effects : txn_apply_effects(&g->locks, r->command, &r->args);
     return effects.size > g->shard->batch_max ? effects : (struct bytes){0};
 }
 
-void ahead_free(struct request *r)
+void staged_free(struct request *r)
 {
-    if (r->ahead) made_ahead_deinit(&r->ahead->made);
-    mem_free(r->ahead);
-    r->ahead = NULL;
+    if (r->staged) write_set_staging_deinit(&r->staged->staged_effects);
+    mem_free(r->staged);
+    r->staged = NULL;
 }
 
-void ahead_tell(struct request *r, struct run_options *o)
+void staged_fill_options(struct request *r, struct eval_options *o)
 {
-    if (r->ahead && r->ahead->effects.size) o->taken = &r->ahead->made;
-    if (r->ahead && r->ahead->content.bytes.size) o->ahead = &r->ahead->content;
+    if (r->staged && r->staged->effects.size) o->staged_effects = &r->staged->staged_effects;
+    if (r->staged && r->staged->staged_string.bytes.size) o->staged_string = &r->staged->staged_string;
 }
 
-static bool is_written(const struct ahead *a)
+static bool is_written(const struct staged_write *a)
 {
-    return a->content.written == a->content.bytes.size && a->made.at == a->effects.size;
+    return a->staged_string.written == a->staged_string.bytes.size && a->staged_effects.at == a->effects.size;
 }
 
-static void write_some(void *ctx, struct view *v)
+static void write_piece(void *ctx, struct view *v)
 {
-    struct ahead *a = ctx;
+    struct staged_write *a = ctx;
     if (a->effects.size)
-        made_ahead_write(v, &a->made, a->effects, a->piece);
+        write_set_stage(v, &a->staged_effects, a->effects, a->piece_bytes);
     else
-        content_ahead_write(v, &a->content, SHARD_BATCH_MAX);
+        staged_string_write(v, &a->staged_string, SHARD_BATCH_MAX);
 }
 
-bool ahead_write(struct request *r, struct group *g, const struct made *made)
+bool staged_write_step(struct request *r, struct group *g, const struct offload_result *offloaded)
 {
     struct node *n = g->node;
-    struct ahead *a = r->ahead;
-    struct bytes string = ahead_string(r->command, &r->args), effects = {0};
-    if (!string.size && r->writes) effects = large_effects(r, g, made);
-    if (!string.size && !effects.size) return ahead_free(r), true;
-    if (!a || a->group != g->id || a->era != g->era) {
-        ahead_free(r);
-        a = r->ahead = mem_zalloc(sizeof *a);
-        *a = (struct ahead){.group = g->id, .era = g->era, .piece = g->shard->batch_max};
-        a->content.slot = r->slot;
+    struct staged_write *a = r->staged;
+    struct bytes string = staged_string_arg(r->command, &r->args), effects = {0};
+    if (!string.size && r->writes) effects = large_effects(r, g, offloaded);
+    if (!string.size && !effects.size) return staged_free(r), true;
+    if (!a || a->group != g->id || a->term != g->term) {
+        staged_free(r);
+        a = r->staged = mem_zalloc(sizeof *a);
+        *a = (struct staged_write){.group = g->id, .term = g->term, .piece_bytes = g->shard->batch_max};
+        a->staged_string.slot = r->slot;
     }
-    a->content.bytes = string, a->effects = effects; /* they may have been copied meanwhile */
+    a->staged_string.bytes = string, a->effects = effects; /* they may have been copied meanwhile */
     if (is_written(a)) return true;
     if (a->position > g->shard->applied || !group_due(g, a->next_at)) return false;
-    if (a->others != n->stats.evaluated && a->next_at < a->sent_at) {
+    if (a->evaluated_before != n->stats.evaluated && a->next_at < a->sent_at) {
         a->next_at = n->now + (n->now - a->sent_at); /* others' turn at the disk */
-        group_look_at(g, a->next_at);
+        group_schedule_tick(g, a->next_at);
         return false;
     }
 
-    struct shard_task task = {.run = write_some, .ctx = a};
-    uint64_t saw;
-    io_doing(n->io, "writing ahead", g->id);
-    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &saw) !=
+    struct shard_task task = {.run = write_piece, .ctx = a};
+    uint64_t seen_position;
+    io_set_activity(n->io, "writing ahead", g->id);
+    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &seen_position) !=
         SHARD_DONE) {
-        ahead_free(r);
-        return n->view.refused != VIEW_LATER; /* the command will be told what is wrong */
+        staged_free(r);
+        return n->view.refused != VIEW_RETRY_LATER; /* the command will be told what is wrong */
     }
     if (!view_wrote(&n->view)) return true;
-    a->position = saw;
+    a->position = seen_position;
     a->sent_at = n->now;
-    a->others = n->stats.evaluated;
-    (void)group_hold(g, saw, true);
+    a->evaluated_before = n->stats.evaluated;
+    (void)group_barrier(g, seen_position, true);
     return false;
 }

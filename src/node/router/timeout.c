@@ -4,8 +4,8 @@
 #define NOT_EXECUTED "; nothing was changed, send it again"
 
 static const char *const texts[] = {
-    [TIMEOUT_NO_LEADER] = TEXT_NO_LEADER,
-    [TIMEOUT_LOCKED] = TEXT_LOCKED,
+    [TIMEOUT_NO_LEADER] = ERR_NO_LEADER,
+    [TIMEOUT_LOCKED] = ERR_LOCK_TIMEOUT,
     [TIMEOUT_BUSY] = "TRYAGAIN overloaded: this command timed out waiting for the CPU or for the "
                      "link to its leader" NOT_EXECUTED,
     [TIMEOUT_STORAGE] = "TRYAGAIN overloaded: this command timed out because the disks of its "
@@ -32,17 +32,17 @@ enum timeout_cause request_timeout_cause(const struct request *r)
     struct group *g = r->node->group[r->group];
     if (!group_leader_is_reachable(g) || MUTANT(MUTANT_TIMEOUT_CLUSTERDOWN))
         return TIMEOUT_NO_LEADER;
-    if (r->barred && g->locks.owners) return TIMEOUT_LOCKED;
-    if (r->follows) return TIMEOUT_PIPELINE;
-    switch (r->cause) {
-    case CAUSE_LEADER: return cause_with_leader(r, g);
-    case CAUSE_LOCK: return g->locks.owners ? TIMEOUT_LOCKED : TIMEOUT_MOVING;
-    case CAUSE_TURN:
-    case CAUSE_READER: return TIMEOUT_PIPELINE;
+    if (r->lock_blocked && g->locks.owners) return TIMEOUT_LOCKED;
+    if (r->order_follower) return TIMEOUT_PIPELINE;
+    switch (r->wait_reason) {
+    case WAIT_LEADER: return cause_with_leader(r, g);
+    case WAIT_LOCK: return g->locks.owners ? TIMEOUT_LOCKED : TIMEOUT_MOVING;
+    case WAIT_PIPELINE:
+    case WAIT_REPLY_CREDIT: return TIMEOUT_PIPELINE;
     default: break;
     }
-    if (r->lengthy || r->ahead) return TIMEOUT_LONG;
-    if (r->cause == CAUSE_APPLIED) return g->draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;
+    if (r->long_running || r->staged) return TIMEOUT_LONG;
+    if (r->wait_reason == WAIT_APPLY) return g->draining ? TIMEOUT_MOVING : TIMEOUT_STORAGE;
     return r->origin ? TIMEOUT_PIPELINE : TIMEOUT_BUSY; /* it has not been tried yet */
 }
 

@@ -6,7 +6,7 @@
 
 #define WAIT_GRACE (1000 * MS) /* for the leader's own answer to a WAIT whose time is over */
 
-void request_wait_answer(struct request *r, uint32_t have)
+void request_wait_reply(struct request *r, uint32_t have)
 {
     struct reply out = {&r->reply, r->version};
     buf_clear(&r->reply);
@@ -22,18 +22,18 @@ enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
 {
     uint32_t have = 0;
     const struct shard *s = g->shard;
-    if (!r->wait_position || r->hold.era != g->era) {
+    if (!r->wait_position || r->barrier.term != g->term) {
         r->wait_position = s->batch.size ? s->next : s->next - 1;
-        r->hold.era = g->era;
+        r->barrier.term = g->term;
     }
     for (int i = 0; i < g->config.count; i++)
         if (g->config.member[i].replica != g->replica &&
             g->config.member[i].role != PAXOS_WITNESS &&
             paxos_match(g->px, g->config.member[i].replica) >= r->wait_position)
             have++;
-    if (have < r->wait_replicas - 1 && !last) return ATTEMPT_WAITS;
-    request_wait_answer(r, have);
-    return ATTEMPT_OVER;
+    if (have < r->wait_replicas - 1 && !last) return ATTEMPT_WAITING;
+    request_wait_reply(r, have);
+    return ATTEMPT_FINISHED;
 }
 
 /* A WAIT asks its leader for so long at most, then asks again: the leader keeps nothing for askers
@@ -46,21 +46,21 @@ void wait_arguments(const struct request *r, struct bytes v[3], char text[24])
     v[2] = bytes_of(text, (size_t)snprintf(text, 24, "%llu", (unsigned long long)(ms ? ms : 1)));
 }
 
-bool wait_asks_again(const struct request *r, struct bytes reply)
+bool wait_should_resend(const struct request *r, struct bytes reply)
 {
-    if (!r->wait_replicas || r->node->now >= r->deadline || r->gone ||
-        (r->parent && r->parent->gone))
+    if (!r->wait_replicas || r->node->now >= r->deadline || r->abandoned ||
+        (r->parent && r->parent->abandoned))
         return false;
-    struct outcome have = outcome_of(reply);
-    return have.type == OUTCOME_NUMBER && have.number < r->wait_replicas - 1;
+    struct parsed_reply have = reply_parse(reply);
+    return have.type == REPLY_TYPE_INTEGER && have.number < r->wait_replicas - 1;
 }
 
 /* One more than asked, so that 0 means "not a WAIT"; never more than there are. */
-uint32_t wait_count(const struct group *g, int64_t asked)
+uint32_t wait_count(const struct group *g, int64_t requested)
 {
-    if (asked < 0) asked = 0;
-    if (asked > g->config.count - 1) asked = g->config.count - 1;
-    return (uint32_t)asked + 1;
+    if (requested < 0) requested = 0;
+    if (requested > g->config.count - 1) requested = g->config.count - 1;
+    return (uint32_t)requested + 1;
 }
 
 uint64_t wait_deadline(const struct node *n, int64_t timeout_ms)
@@ -73,15 +73,15 @@ uint64_t wait_deadline(const struct node *n, int64_t timeout_ms)
 /* Its time is over. Where the leader cannot be asked nobody is known to have it: 0. */
 void wait_expired(struct request *r)
 {
-    struct group *g = group_named(r->node, r->group);
+    struct group *g = group_find(r->node, r->group);
     if (r->children) return; /* they have the same deadline */
     if (r->state == REQUEST_FORWARDED && r->node->now <= r->deadline + WAIT_GRACE) return;
     if (r->state == REQUEST_WAITING && g && group_serves(g))
         (void)wait_evaluate(r, g, true);
     else if (r->origin)
-        request_status(r, WIRE_NOT_DONE);
+        request_fail(r, WIRE_NOT_DONE);
     else
-        request_wait_answer(r, 0);
+        request_wait_reply(r, 0);
 }
 
 /* WAIT means what it says: how many replicas besides the leader have all that this connection wrote
@@ -91,19 +91,19 @@ struct request *request_wait_replicas(struct client *c, const struct command *cm
                                       const struct cmd_args *a, uint64_t timeout_ms)
 {
     struct node *n = c->node;
-    int64_t asked = 0;
-    (void)bytes_to_i64(a->v[1], &asked);
-    struct request *r = request_parent(c, cmd, a);
-    r->wait_replicas = wait_count(n->group[0], asked);
-    request_until(r, wait_deadline(n, (int64_t)timeout_ms));
+    int64_t requested = 0;
+    (void)bytes_to_i64(a->v[1], &requested);
+    struct request *r = request_new_parent(c, cmd, a);
+    r->wait_replicas = wait_count(n->group[0], requested);
+    request_set_deadline(r, wait_deadline(n, (int64_t)timeout_ms));
     r->sum = n->group[0]->config.count ? n->group[0]->config.count - 1 : 0;
     for (uint32_t g = 0; g < n->group_count; g++) {
         bool written = g / 64 < c->written_words && c->written[g / 64] >> g % 64 & 1;
         if (n->group[g]->row.state != RING_GROUP_SERVING) continue;
         if (!written && (g > 0 || c->written)) continue; /* nothing written: any group will do */
-        struct request *child = spread_child(r, g, 0, 0);
+        struct request *child = fanout_child(r, g, 0, 0);
         child->wait_replicas = r->wait_replicas;
-        request_until(child, r->deadline);
+        request_set_deadline(child, r->deadline);
     }
     mem_free(c->written);
     c->written = NULL;

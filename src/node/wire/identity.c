@@ -14,12 +14,12 @@
 #define IDENTITY_HEAD 24
 
 /* Flags of the body. */
-enum { FLAG_FOUNDED = 1, FLAG_WITNESS = 2, FLAG_PAST = 4, FLAGS = 7 };
+enum { FLAG_BOOTSTRAPPED = 1, FLAG_WITNESS = 2, FLAG_ROLLED_BACK = 4, FLAGS = 7 };
 
-static void lives_encode(const struct identity *id, struct buf *out)
+static void history_encode(const struct identity *id, struct buf *out)
 {
     uint16_t known = 0;
-    for (int i = 0; i < IDENTITY_LIVES; i++) buf_u64(out, id->lives.id[i]);
+    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) buf_u64(out, id->history.id[i]);
     for (int i = 1; i <= NODE_NODES_MAX; i++)
         if (id->known[i].id) known++;
     buf_u16(out, known);
@@ -31,9 +31,9 @@ static void lives_encode(const struct identity *id, struct buf *out)
     }
 }
 
-static bool lives_decode(struct reader *r, struct identity *id)
+static bool history_decode(struct reader *r, struct identity *id)
 {
-    for (int i = 0; i < IDENTITY_LIVES; i++) id->lives.id[i] = reader_u64(r);
+    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) id->history.id[i] = reader_u64(r);
     for (uint16_t known = reader_u16(r); known && !r->bad; known--) {
         uint16_t node = reader_u16(r);
         if (node == 0 || node > NODE_NODES_MAX) return false;
@@ -52,14 +52,14 @@ static void body_encode(const struct identity *id, struct buf *out)
     buf_u64(out, id->incarnation);
     buf_u32(out, id->groups);
     buf_u32(out, id->replicas);
-    buf_u8(out, (uint8_t)((id->founded ? FLAG_FOUNDED : 0) | (id->witness ? FLAG_WITNESS : 0) |
-                          (id->past ? FLAG_PAST : 0)));
+    buf_u8(out, (uint8_t)((id->bootstrapped ? FLAG_BOOTSTRAPPED : 0) | (id->witness ? FLAG_WITNESS : 0) |
+                          (id->rolled_back ? FLAG_ROLLED_BACK : 0)));
     buf_u16(out, id->node_count);
     for (int i = 1; i <= id->node_count; i++) {
         buf_blob(out, bytes_str(id->address[i]));
         buf_u64(out, id->disks[i]);
     }
-    lives_encode(id, out);
+    history_encode(id, out);
     buf_blob(out, bytes_str(id->join));
 }
 
@@ -83,23 +83,23 @@ static bool body_decode(struct bytes body, uint32_t version, struct identity *id
     id->groups = reader_u32(&r);
     id->replicas = reader_u32(&r);
     uint8_t flags = reader_u8(&r);
-    id->founded = flags & FLAG_FOUNDED;
+    id->bootstrapped = flags & FLAG_BOOTSTRAPPED;
     id->witness = flags & FLAG_WITNESS;
-    id->past = flags & FLAG_PAST;
+    id->rolled_back = flags & FLAG_ROLLED_BACK;
     id->node_count = reader_u16(&r);
-    if (r.bad || id->node_count > NODE_FOUND_MAX || id->node > NODE_NODES_MAX) return false;
-    bool founder = id->node_count > 0;
-    if (flags > FLAGS || (founder && id->witness)) return false;
-    if (founder && (id->node == 0 || id->node > id->node_count)) return false;
-    if (founder && (id->groups == 0 || id->groups > NODE_GROUPS_MAX || id->replicas == 0))
+    if (r.bad || id->node_count > NODE_INITIAL_NODES_MAX || id->node > NODE_NODES_MAX) return false;
+    bool initial_member = id->node_count > 0;
+    if (flags > FLAGS || (initial_member && id->witness)) return false;
+    if (initial_member && (id->node == 0 || id->node > id->node_count)) return false;
+    if (initial_member && (id->groups == 0 || id->groups > NODE_GROUPS_MAX || id->replicas == 0))
         return false;
-    if (!founder && (id->node == 0) != (id->cluster == 0)) return false;
+    if (!initial_member && (id->node == 0) != (id->cluster == 0)) return false;
     for (int i = 1; i <= id->node_count; i++) {
         if (!text_decode(&r, id->address[i], sizeof id->address[i])) return false;
         id->disks[i] = reader_u64(&r);
     }
     if (version == 1) return !r.bad;
-    return lives_decode(&r, id) && text_decode(&r, id->join, sizeof id->join);
+    return history_decode(&r, id) && text_decode(&r, id->join, sizeof id->join);
 }
 
 static bool copy_decode(const uint8_t *block, struct identity *id)
@@ -126,7 +126,7 @@ enum identity_result identity_load(struct io *io, struct identity *id)
     if (error) return IDENTITY_E_IO;
     *id = (struct identity){0};
     for (uint64_t i = 0; i < IDENTITY_COPIES; i++) {
-        if (io_file_read_now(io, file, block, sizeof block, i * IO_BLOCK) != (int64_t)sizeof block)
+        if (io_file_read_blocking(io, file, block, sizeof block, i * IO_BLOCK) != (int64_t)sizeof block)
             continue;
         for (size_t b = 0; b < sizeof block; b++)
             if (block[b]) last_written = (int)i;
@@ -158,36 +158,36 @@ int identity_save(struct io *io, struct identity *id)
     buf_append_bytes(&block, buf_bytes(&body));
     memset(buf_reserve(&block, IO_BLOCK - block.size), 0, IO_BLOCK - block.size);
     for (uint64_t i = 0; i < IDENTITY_COPIES && !error; i++)
-        error = io_file_write_now(io, file, block.data, IO_BLOCK, i * IO_BLOCK);
+        error = io_file_write_blocking(io, file, block.data, IO_BLOCK, i * IO_BLOCK);
     io_file_close(io, file);
     buf_deinit(&body);
     buf_deinit(&block);
     return error;
 }
 
-void identity_live(struct identity *id, uint64_t random)
+void identity_new_incarnation(struct identity *id, uint64_t random)
 {
-    memmove(&id->lives.id[1], &id->lives.id[0], sizeof id->lives.id - sizeof id->lives.id[0]);
-    id->lives.id[0] = random | 1;
+    memmove(&id->history.id[1], &id->history.id[0], sizeof id->history.id - sizeof id->history.id[0]);
+    id->history.id[0] = random | 1;
     id->incarnation++;
 }
 
-void identity_forget(struct identity *id)
+void identity_forget_peers(struct identity *id)
 {
     memset(id->known, 0, sizeof id->known);
-    if (id->past) id->join[0] = 0;
-    id->past = false;
+    if (id->rolled_back) id->join[0] = 0;
+    id->rolled_back = false;
 }
 
 /* Lives of longer ago than a node tells are compared by their number alone: whoever knows one of
  * them was away for all starts since, and a copy that was started as often alone, spoke to nobody.
  */
-enum identity_word identity_judge(struct life known, uint64_t incarnation, const uint64_t *life)
+enum identity_verdict identity_compare(struct incarnation known, uint64_t incarnation, const uint64_t *history)
 {
     if (!known.id) return IDENTITY_LATER;
-    if (known.number > incarnation) return IDENTITY_PAST;
+    if (known.number > incarnation) return IDENTITY_ROLLED_BACK;
     uint64_t ago = incarnation - known.number;
-    if (ago < IDENTITY_LIVES && life[ago] != known.id && !MUTANT(MUTANT_LIFE_COUNTED))
-        return IDENTITY_PAST;
+    if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id && !MUTANT(MUTANT_INCARNATION_ID_IGNORED))
+        return IDENTITY_ROLLED_BACK;
     return ago ? IDENTITY_LATER : IDENTITY_SAME;
 }

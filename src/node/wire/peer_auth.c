@@ -5,63 +5,63 @@
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
 
-static void mac(struct bytes key, struct bytes text, uint8_t out[PROOF_SIZE])
+static void mac(struct bytes key, struct bytes text, uint8_t out[PEER_AUTH_SIZE])
 {
-    bool made =
+    bool ok =
         HMAC(EVP_sha256(), key.data, (int)key.size, text.data, text.size, out, NULL) != NULL;
-    ASSERT(made);
+    ASSERT(ok);
 }
 
-static void response_of(const struct proof *p, bool dials, uint8_t out[PROOF_SIZE])
+static void response_of(const struct peer_auth *p, bool dials, uint8_t out[PEER_AUTH_SIZE])
 {
     uint8_t text[1 + sizeof p->challenge] = {dials ? 'd' : 'l'};
     memcpy(text + 1, p->challenge, sizeof p->challenge);
     mac(p->secret, bytes_of(text, sizeof text), out);
 }
 
-static void say(const uint8_t word[PROOF_SIZE], struct buf *out)
+static void put_auth_frame(const uint8_t value[PEER_AUTH_SIZE], struct buf *out)
 {
-    size_t begun = wire_begin(out, WIRE_PROOF);
-    buf_append(out, word, PROOF_SIZE);
+    size_t begun = wire_begin(out, WIRE_AUTH);
+    buf_append(out, value, PEER_AUTH_SIZE);
     wire_end(out, begun);
 }
 
-static void respond(const struct proof *p, struct buf *out)
+static void respond(const struct peer_auth *p, struct buf *out)
 {
-    uint8_t response[PROOF_SIZE];
+    uint8_t response[PEER_AUTH_SIZE];
     response_of(p, p->dials, response);
-    say(response, out);
+    put_auth_frame(response, out);
 }
 
-void proof_begin(struct proof *p, struct bytes secret, bool dials, const uint64_t fresh[4],
+void peer_auth_begin(struct peer_auth *p, struct bytes secret, bool dials, const uint64_t nonce[4],
                  struct buf *out)
 {
-    *p = (struct proof){secret.size ? PROOF_CHALLENGE : PROOF_DONE, dials, secret};
+    *p = (struct peer_auth){secret.size ? PEER_AUTH_CHALLENGE : PEER_AUTH_DONE, dials, secret};
     if (!secret.size) return;
-    mac(secret, bytes_of(fresh, 4 * sizeof *fresh), p->challenge[dials]);
-    if (dials) say(p->challenge[dials], out);
+    mac(secret, bytes_of(nonce, 4 * sizeof *nonce), p->challenge[dials]);
+    if (dials) put_auth_frame(p->challenge[dials], out);
 }
 
-static bool is_right(const struct proof *p, struct bytes response)
+static bool is_valid(const struct peer_auth *p, struct bytes response)
 {
-    uint8_t right[PROOF_SIZE];
+    uint8_t right[PEER_AUTH_SIZE];
     response_of(p, !p->dials, right);
-    return CRYPTO_memcmp(right, response.data, PROOF_SIZE) == 0;
+    return CRYPTO_memcmp(right, response.data, PEER_AUTH_SIZE) == 0;
 }
 
-void proof_step(struct proof *p, uint8_t type, struct bytes payload, struct buf *out)
+void peer_auth_step(struct peer_auth *p, uint8_t type, struct bytes payload, struct buf *out)
 {
-    enum proof_state was = p->state;
-    p->state = PROOF_FAILED;
-    if (type != WIRE_PROOF || payload.size != PROOF_SIZE) return;
-    if (was == PROOF_CHALLENGE) {
-        memcpy(p->challenge[!p->dials], payload.data, PROOF_SIZE);
-        p->dials ? respond(p, out) : say(p->challenge[false], out);
-        p->state = PROOF_RESPONSE;
-    } else if (was == PROOF_RESPONSE) {
-        if (p->other.size && !is_right(p, payload)) p->secret = p->other;
-        if (!is_right(p, payload)) return;
+    enum peer_auth_state was = p->state;
+    p->state = PEER_AUTH_FAILED;
+    if (type != WIRE_AUTH || payload.size != PEER_AUTH_SIZE) return;
+    if (was == PEER_AUTH_CHALLENGE) {
+        memcpy(p->challenge[!p->dials], payload.data, PEER_AUTH_SIZE);
+        p->dials ? respond(p, out) : put_auth_frame(p->challenge[false], out);
+        p->state = PEER_AUTH_RESPONSE;
+    } else if (was == PEER_AUTH_RESPONSE) {
+        if (p->other_secret.size && !is_valid(p, payload)) p->secret = p->other_secret;
+        if (!is_valid(p, payload)) return;
         if (!p->dials) respond(p, out);
-        p->state = PROOF_DONE;
+        p->state = PEER_AUTH_DONE;
     }
 }

@@ -2,24 +2,24 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-struct value *value_room(size_t size)
+struct shared_buf *shared_buf_alloc(size_t size)
 {
     ASSERT(size <= UINT32_MAX);
-    struct value *v = mem_alloc(sizeof *v + size);
-    *v = (struct value){.refs = 1, .size = (uint32_t)size, .data = (uint8_t *)(v + 1)};
+    struct shared_buf *v = mem_alloc(sizeof *v + size);
+    *v = (struct shared_buf){.refs = 1, .size = (uint32_t)size, .data = (uint8_t *)(v + 1)};
     return v;
 }
 
-struct value *value_new(struct bytes s)
+struct shared_buf *shared_buf_copy(struct bytes s)
 {
-    struct value *v = value_room(s.size);
+    struct shared_buf *v = shared_buf_alloc(s.size);
     if (s.size) memcpy(v->data, s.data, s.size);
     return v;
 }
 
-struct value *value_take(struct buf *b)
+struct shared_buf *shared_buf_take(struct buf *b)
 {
-    struct value *v = value_room(0);
+    struct shared_buf *v = shared_buf_alloc(0);
     ASSERT(b->size <= UINT32_MAX);
     v->size = (uint32_t)b->size;
     if (b->capacity > b->size + b->size / 8) b->data = mem_realloc(b->data, b->size);
@@ -28,26 +28,26 @@ struct value *value_take(struct buf *b)
     return v;
 }
 
-struct value *value_part(struct value *whole, struct bytes s)
+struct shared_buf *shared_buf_slice(struct shared_buf *parent, struct bytes s)
 {
-    struct value *v = value_room(0);
-    ASSERT(s.data >= whole->data && s.data + s.size <= whole->data + whole->size);
+    struct shared_buf *v = shared_buf_alloc(0);
+    ASSERT(s.data >= parent->data && s.data + s.size <= parent->data + parent->size);
     v->size = (uint32_t)s.size;
-    v->data = whole->data + (s.data - whole->data);
-    v->whole = value_keep(whole);
+    v->data = parent->data + (s.data - parent->data);
+    v->parent = shared_buf_retain(parent);
     return v;
 }
 
-struct value *value_keep(struct value *v)
+struct shared_buf *shared_buf_retain(struct shared_buf *v)
 {
     v->refs++;
     return v;
 }
 
-void value_release(struct value *v)
+void shared_buf_release(struct shared_buf *v)
 {
     if (!v || --v->refs) return;
-    value_release(v->whole);
+    shared_buf_release(v->parent);
     mem_free(v->memory);
     mem_free(v);
 }

@@ -6,7 +6,7 @@
 #include "redis/protocol/resp.h"
 #include "shard/key_layout.h"
 
-#define WITH_NOTICES 0x80 /* in a reply's status */
+#define WITH_MESSAGES 0x80 /* in a reply's status */
 
 static const uint8_t wire_magic[2] = {'s', 'y'};
 
@@ -34,8 +34,8 @@ size_t wire_frame_size(struct bytes in)
 bool wire_frame_may_disturb(struct bytes frame)
 {
     uint8_t type = frame.size >= WIRE_HEAD ? frame.data[6] : 0;
-    return type == WIRE_PAXOS || type == WIRE_HEARTBEAT || type == WIRE_ANSWER ||
-           type == WIRE_STATE || type == WIRE_RING_ASK || type == WIRE_RING ||
+    return type == WIRE_PAXOS || type == WIRE_HEARTBEAT || type == WIRE_HEARTBEAT_REPLY ||
+           type == WIRE_STATE || type == WIRE_RING_REQUEST || type == WIRE_RING ||
            type == WIRE_CREATE || type == WIRE_JOB;
 }
 
@@ -52,10 +52,10 @@ size_t wire_begin(struct buf *out, uint8_t type)
 }
 
 /* `behind` more bytes follow; of the payload, `checked` are in the checksum. */
-static void end(struct buf *out, size_t begun, size_t behind, size_t checked)
+static void end(struct buf *out, size_t begun, size_t tail, size_t checked)
 {
     uint8_t *head = out->data + begun;
-    size_t size = out->size - begun - WIRE_HEAD + behind;
+    size_t size = out->size - begun - WIRE_HEAD + tail;
     ASSERT(size <= WIRE_FRAME_MAX);
     put_le(head, size, 4);
     put_le(head + 8, hash64(bytes_of(head + WIRE_HEAD, checked), head[6]), 8);
@@ -66,13 +66,13 @@ void wire_end(struct buf *out, size_t begun)
     end(out, begun, 0, out->size - begun - WIRE_HEAD);
 }
 
-void wire_end_before(struct buf *out, size_t begun, struct bytes behind)
+void wire_end_with_tail(struct buf *out, size_t begun, struct bytes tail)
 {
     uint8_t *head = out->data + begun;
     struct bytes payload = bytes_of(head + WIRE_HEAD, out->size - begun - WIRE_HEAD);
-    ASSERT(payload.size + behind.size <= WIRE_FRAME_MAX);
-    put_le(head, payload.size + behind.size, 4);
-    put_le(head + 8, hash64_two(payload, behind, head[6]), 8);
+    ASSERT(payload.size + tail.size <= WIRE_FRAME_MAX);
+    put_le(head, payload.size + tail.size, 4);
+    put_le(head + 8, hash64_concat(payload, tail, head[6]), 8);
 }
 
 bool wire_open(struct bytes frame, uint8_t *type, struct bytes *payload)
@@ -89,7 +89,7 @@ bool wire_open(struct bytes frame, uint8_t *type, struct bytes *payload)
 void wire_put_paxos(struct buf *out, uint32_t group, const struct paxos_message *m,
                     struct bytes (*value_of)(void *handle), bool values)
 {
-    size_t begun = wire_begin(out, WIRE_PAXOS), behind = 0;
+    size_t begun = wire_begin(out, WIRE_PAXOS), tail = 0;
     buf_u32(out, 0);
     buf_u32(out, group);
     paxos_message_encode(m, out);
@@ -99,9 +99,9 @@ void wire_put_paxos(struct buf *out, uint32_t group, const struct paxos_message 
         if (values)
             buf_append_bytes(out, value_of(m->entries[i].value));
         else
-            behind += m->entries[i].size;
+            tail += m->entries[i].size;
     }
-    end(out, begun, behind, checked);
+    end(out, begun, tail, checked);
 }
 
 bool wire_get_paxos(struct bytes payload, uint32_t *group, struct bytes *message)
@@ -109,29 +109,29 @@ bool wire_get_paxos(struct bytes payload, uint32_t *group, struct bytes *message
     struct reader r = reader_of(payload);
     (void)reader_u32(&r);
     *group = reader_u32(&r);
-    *message = bytes_of(r.at, reader_left(&r));
+    *message = bytes_of(r.at, reader_remaining(&r));
     return !r.bad;
 }
 
-void wire_put_piece(struct buf *out, uint32_t total, uint32_t at, uint32_t size)
+void wire_put_chunk(struct buf *out, uint32_t total, uint32_t at, uint32_t size)
 {
-    size_t begun = wire_begin(out, WIRE_PIECE);
+    size_t begun = wire_begin(out, WIRE_CHUNK);
     buf_u32(out, total);
     buf_u32(out, at);
-    end(out, begun, size, WIRE_PIECE_HEAD);
+    end(out, begun, size, WIRE_CHUNK_HEAD);
 }
 
-int wire_get_piece(struct bytes in, struct wire_piece *p)
+int wire_get_chunk(struct bytes in, struct wire_chunk *p)
 {
     const uint8_t *head = in.data;
-    if (in.size < WIRE_HEAD + WIRE_PIECE_HEAD || head[6] != WIRE_PIECE) return 0;
-    struct bytes checked = bytes_of(head + WIRE_HEAD, WIRE_PIECE_HEAD);
+    if (in.size < WIRE_HEAD + WIRE_CHUNK_HEAD || head[6] != WIRE_CHUNK) return 0;
+    struct bytes checked = bytes_of(head + WIRE_HEAD, WIRE_CHUNK_HEAD);
     size_t size = (size_t)get_le(head, 4);
     if (memcmp(head + 4, wire_magic, 2) != 0 || head[7] != WIRE_VERSION) return -1;
-    if (size < WIRE_PIECE_HEAD || get_le(head + 8, 8) != hash64(checked, WIRE_PIECE)) return -1;
+    if (size < WIRE_CHUNK_HEAD || get_le(head + 8, 8) != hash64(checked, WIRE_CHUNK)) return -1;
     p->total = (uint32_t)get_le(checked.data, 4);
     p->at = (uint32_t)get_le(checked.data + 4, 4);
-    p->size = (uint32_t)size - WIRE_PIECE_HEAD;
+    p->size = (uint32_t)size - WIRE_CHUNK_HEAD;
     return p->total <= WIRE_HEAD + WIRE_FRAME_MAX ? 1 : -1;
 }
 
@@ -160,7 +160,7 @@ uint64_t wire_frame_order(struct bytes frame)
         return stream ? wire_group_order(group) : 0;
     }
     case WIRE_COMMAND: (void)reader_varint(&r); return wire_command_order(reader_varint(&r));
-    case WIRE_POST: return 1ull << 34;
+    case WIRE_PUBSUB: return 1ull << 34;
     case WIRE_SNAP_BEGIN:
     case WIRE_SNAP_CHUNK: return 1ull << 33 | reader_u32(&r);
     default: return 0;
@@ -174,15 +174,15 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_u16(out, h->node);
     buf_u64(out, h->disk);
     buf_u64(out, h->incarnation);
-    for (int i = 0; i < IDENTITY_LIVES; i++) buf_u64(out, h->lives.id[i]);
-    buf_u64(out, h->log_end);
-    buf_u64(out, h->knows);
+    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) buf_u64(out, h->history.id[i]);
+    buf_u64(out, h->wal_end);
+    buf_u64(out, h->receiver_disk);
     buf_u64(out, (uint64_t)h->wall_ms);
     buf_blob(out, h->peer);
     buf_blob(out, h->client);
     buf_blob(out, h->http);
     buf_blob(out, h->zone);
-    if (h->level) buf_u8(out, h->level);
+    if (h->cluster_version) buf_u8(out, h->cluster_version);
     wire_end(out, begun);
 }
 
@@ -193,15 +193,15 @@ bool wire_get_hello(struct bytes payload, struct wire_hello *h)
     h->node = reader_u16(&r);
     h->disk = reader_u64(&r);
     h->incarnation = reader_u64(&r);
-    for (int i = 0; i < IDENTITY_LIVES; i++) h->lives.id[i] = reader_u64(&r);
-    h->log_end = reader_u64(&r);
-    h->knows = reader_u64(&r);
+    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) h->history.id[i] = reader_u64(&r);
+    h->wal_end = reader_u64(&r);
+    h->receiver_disk = reader_u64(&r);
     h->wall_ms = (int64_t)reader_u64(&r);
     h->peer = reader_blob(&r);
     h->client = reader_blob(&r);
     h->http = reader_blob(&r);
     h->zone = reader_blob(&r);
-    h->level = reader_left(&r) ? reader_u8(&r) : 0;
+    h->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
     return !r.bad;
 }
 
@@ -232,9 +232,9 @@ bool wire_get_heartbeat(struct bytes payload, struct lease_heartbeat *h, uint64_
     return !r.bad;
 }
 
-void wire_put_answer(struct buf *out, const struct lease_answer *a)
+void wire_put_heartbeat_reply(struct buf *out, const struct lease_reply *a)
 {
-    size_t begun = wire_begin(out, WIRE_ANSWER);
+    size_t begun = wire_begin(out, WIRE_HEARTBEAT_REPLY);
     buf_u64(out, a->incarnation);
     buf_u64(out, a->seq);
     buf_u64(out, a->t_send);
@@ -242,7 +242,7 @@ void wire_put_answer(struct buf *out, const struct lease_answer *a)
     wire_end(out, begun);
 }
 
-bool wire_get_answer(struct bytes payload, struct lease_answer *a)
+bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 {
     struct reader r = reader_of(payload);
     a->incarnation = reader_u64(&r);
@@ -254,36 +254,36 @@ bool wire_get_answer(struct bytes payload, struct lease_answer *a)
 
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
-    uint64_t unfit = r->crowded + 2u * r->stops; /* level 0 takes both for a full disk */
+    uint64_t unfit = r->disk_full + 2u * r->stopping; /* level 0 takes both for a full disk */
     const uint64_t v[] = {r->leads,     r->keys,       r->disk_bytes,
-                          r->log_bytes, r->room_bytes, r->memory_bytes,
+                          r->wal_bytes, r->disk_free_bytes, r->memory_bytes,
                           r->ops_per_s, r->uptime_s,   r->uring,
                           r->epoch,     r->echo,       r->write_us,
-                          r->slow,      r->full,       r->cut,
-                          r->hears,     r->workers,    r->tasks,
+                          r->slow_wal,      r->complete,       r->partitioned,
+                          r->reachable_nodes,     r->workers,    r->tasks,
                           r->pins,      unfit,         (uint64_t)r->wall_ms};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
 }
 
 void wire_get_report(struct reader *in, struct wire_report *r)
 {
-    uint64_t *v[] = {&r->leads,      &r->keys,         &r->disk_bytes, &r->log_bytes,
-                     &r->room_bytes, &r->memory_bytes, &r->ops_per_s,  &r->uptime_s};
+    uint64_t *v[] = {&r->leads,      &r->keys,         &r->disk_bytes, &r->wal_bytes,
+                     &r->disk_free_bytes, &r->memory_bytes, &r->ops_per_s,  &r->uptime_s};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) *v[i] = reader_varint(in);
     r->uring = reader_varint(in) != 0;
     r->epoch = reader_varint(in);
     r->echo = reader_varint(in);
     r->write_us = reader_varint(in);
-    r->slow = reader_varint(in) != 0;
-    r->full = reader_varint(in) != 0;
-    r->cut = reader_varint(in) != 0;
-    r->hears = reader_varint(in);
+    r->slow_wal = reader_varint(in) != 0;
+    r->complete = reader_varint(in) != 0;
+    r->partitioned = reader_varint(in) != 0;
+    r->reachable_nodes = reader_varint(in);
     r->workers = reader_varint(in);
     r->tasks = reader_varint(in);
     r->pins = reader_varint(in);
     uint64_t unfit = reader_varint(in);
-    r->crowded = unfit & 1;
-    r->stops = unfit & 2;
+    r->disk_full = unfit & 1;
+    r->stopping = unfit & 2;
     r->wall_ms = (int64_t)reader_varint(in);
 }
 
@@ -291,25 +291,25 @@ void wire_put_state(struct buf *out, const struct wire_state *s)
 {
     buf_varint(out, s->group);
     buf_varint(out, s->replica);
-    buf_varint(out, s->origin);
-    buf_u64(out, s->sum);
-    buf_u64(out, s->mark);
+    buf_varint(out, s->checksum_origin);
+    buf_u64(out, s->checksum);
+    buf_u64(out, s->checkpoint_checksum);
     buf_varint(out, s->chosen);
     buf_varint(out, s->applied);
     buf_varint(out, s->flushed);
     buf_varint(out, s->log_first);
     buf_varint(out, s->keys);
     buf_varint(out, s->load);
-    buf_u8(out, (uint8_t)(s->leads | s->surely << 1 | s->doubted << 2));
+    buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2));
 }
 
 bool wire_get_state(struct reader *r, struct wire_state *s)
 {
     s->group = (uint32_t)reader_varint(r);
     s->replica = (uint16_t)reader_varint(r);
-    s->origin = reader_varint(r);
-    s->sum = reader_u64(r);
-    s->mark = reader_u64(r);
+    s->checksum_origin = reader_varint(r);
+    s->checksum = reader_u64(r);
+    s->checkpoint_checksum = reader_u64(r);
     s->chosen = reader_varint(r);
     s->applied = reader_varint(r);
     s->flushed = reader_varint(r);
@@ -318,8 +318,8 @@ bool wire_get_state(struct reader *r, struct wire_state *s)
     s->load = reader_varint(r);
     uint8_t flags = reader_u8(r);
     s->leads = (flags & 1) != 0;
-    s->surely = (flags & 2) != 0;
-    s->doubted = (flags & 4) != 0;
+    s->has_lease = (flags & 2) != 0;
+    s->suspect = (flags & 4) != 0;
     return !r->bad;
 }
 
@@ -333,7 +333,7 @@ void wire_put_join(struct buf *out, const struct wire_join *j)
     buf_blob(out, j->http);
     buf_blob(out, j->zone);
     buf_u8(out, j->witness);
-    if (j->level) buf_u8(out, j->level);
+    if (j->cluster_version) buf_u8(out, j->cluster_version);
     wire_end(out, begun);
 }
 
@@ -346,8 +346,8 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     j->client = reader_blob(&r);
     j->http = reader_blob(&r);
     j->zone = reader_blob(&r);
-    j->witness = reader_left(&r) && reader_u8(&r) != 0; /* older ones say nothing */
-    j->level = reader_left(&r) ? reader_u8(&r) : 0;
+    j->witness = reader_remaining(&r) && reader_u8(&r) != 0; /* older ones say nothing */
+    j->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
     return !r.bad;
 }
 
@@ -365,7 +365,7 @@ bool wire_get_joined(struct bytes payload, struct wire_joined *j)
     struct reader r = reader_of(payload);
     j->node = reader_u16(&r);
     j->cluster = reader_u64(&r);
-    j->rows = reader_take(&r, reader_left(&r));
+    j->rows = reader_take(&r, reader_remaining(&r));
     return !r.bad;
 }
 
@@ -377,7 +377,7 @@ void wire_put_create(struct buf *out, const struct wire_create *c)
     buf_u16(out, c->slot_lo);
     buf_u16(out, c->slot_hi);
     buf_u64(out, c->config_id.position);
-    buf_u64(out, c->config_id.born);
+    buf_u64(out, c->config_id.origin);
     buf_blob(out, c->config);
     wire_end(out, begun);
 }
@@ -390,7 +390,7 @@ bool wire_get_create(struct bytes payload, struct wire_create *c)
     c->slot_lo = reader_u16(&r);
     c->slot_hi = reader_u16(&r);
     c->config_id.position = reader_u64(&r);
-    c->config_id.born = reader_u64(&r);
+    c->config_id.origin = reader_u64(&r);
     c->config = reader_blob(&r);
     return !r.bad && c->replica && c->slot_lo < c->slot_hi && c->slot_hi <= SLOT_COUNT;
 }
@@ -415,7 +415,7 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
     s->id = reader_u64(&r);
     s->sequence = reader_u64(&r);
     s->status = reader_u8(&r);
-    s->bytes = reader_take(&r, reader_left(&r));
+    s->bytes = reader_take(&r, reader_remaining(&r));
     return !r.bad && s->status <= WIRE_SNAP_BEGUN;
 }
 
@@ -425,11 +425,11 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     buf_varint(rows, c->client);
     buf_varint(rows, c->group);
     buf_u8(rows, (uint8_t)(c->version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
-                           (c->db ? 0x20 : 0) | (c->ticket ? 0x10 : 0)));
+                           (c->db ? 0x20 : 0) | (c->user_id ? 0x10 : 0)));
     if (c->db) buf_u8(rows, c->db);
-    if (c->ticket) buf_u32(rows, c->ticket);
+    if (c->user_id) buf_u32(rows, c->user_id);
     if (c->slot_hi) buf_u16(rows, c->slot_lo), buf_u16(rows, c->slot_hi);
-    buf_varint(rows, c->room);
+    buf_varint(rows, c->reply_credit);
     buf_varint(rows, c->args.count);
     for (uint32_t i = 0; i + 1 < c->args.count; i++) buf_blob(rows, c->args.v[i]);
     if (c->args.count) buf_varint(rows, c->args.v[c->args.count - 1].size);
@@ -451,14 +451,14 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     bool ranged = (c->version & 0x40) != 0;
     c->db = c->version & 0x20 ? reader_u8(r) : 0;
     if (c->db >= KEYS_DATABASES) return false;
-    c->ticket = c->version & 0x10 ? reader_u32(r) : 0;
+    c->user_id = c->version & 0x10 ? reader_u32(r) : 0;
     c->version &= 0x0f;
     c->slot_lo = ranged ? reader_u16(r) : 0;
     c->slot_hi = ranged ? reader_u16(r) : 0;
     if (c->slot_hi > SLOT_COUNT || (ranged && c->slot_lo >= c->slot_hi)) return false;
-    c->room = reader_varint(r);
+    c->reply_credit = reader_varint(r);
     uint64_t count = reader_varint(r);
-    if (r->bad || count > RESP_ARGS_MAX || count > reader_left(r)) return false;
+    if (r->bad || count > RESP_ARGS_MAX || count > reader_remaining(r)) return false;
 
     buf_clear(storage);
     struct bytes *v = (struct bytes *)(void *)buf_reserve(storage, (size_t)count * sizeof *v);
@@ -470,19 +470,19 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
 void wire_put_reply(struct buf *rows, const struct wire_reply *r)
 {
     buf_varint(rows, r->id);
-    buf_u8(rows, r->status | (r->notices.size ? WITH_NOTICES : 0));
-    buf_varint(rows, r->upto);
+    buf_u8(rows, r->status | (r->messages.size ? WITH_MESSAGES : 0));
+    buf_varint(rows, r->visible_position);
     buf_blob(rows, r->reply);
-    if (r->notices.size) buf_blob(rows, r->notices);
+    if (r->messages.size) buf_blob(rows, r->messages);
 }
 
 bool wire_get_reply(struct reader *r, struct wire_reply *reply)
 {
     reply->id = reader_varint(r);
     reply->status = reader_u8(r);
-    reply->upto = reader_varint(r);
+    reply->visible_position = reader_varint(r);
     reply->reply = reader_blob(r);
-    reply->notices = reply->status & WITH_NOTICES ? reader_blob(r) : (struct bytes){0};
-    reply->status &= WITH_NOTICES - 1;
+    reply->messages = reply->status & WITH_MESSAGES ? reader_blob(r) : (struct bytes){0};
+    reply->status &= WITH_MESSAGES - 1;
     return !r->bad && reply->status <= WIRE_MOVED;
 }

@@ -26,28 +26,28 @@ enum wire_type {
     WIRE_HELLO = 1,
     WIRE_REFUSE, /* text: why the other end may not take part; it ends */
     WIRE_HEARTBEAT,
-    WIRE_ANSWER,     /* to a heartbeat */
+    WIRE_HEARTBEAT_REPLY,     /* to a heartbeat */
     WIRE_STATE,      /* per group: how far the sender is */
     WIRE_PAXOS,      /* group:4, message */
     WIRE_COMMAND,    /* rows: clients' commands for groups that the receiver leads */
     WIRE_REPLY,      /* rows: to commands */
     WIRE_JOIN,       /* instead of a HELLO, by a node that is of no cluster yet: let me in */
     WIRE_JOINED,     /* its answer: the node id, the cluster, the map */
-    WIRE_RING_ASK,   /* rows of the cluster map above an epoch, please */
+    WIRE_RING_REQUEST,   /* rows of the cluster map above an epoch, please */
     WIRE_RING,       /* rows of the cluster map */
     WIRE_CREATE,     /* by a group's leader: you are to have a replica */
     WIRE_SNAP_BEGIN, /* by a group's leader: a snapshot for your replica follows */
     WIRE_SNAP_CHUNK,
     WIRE_SNAP_ACK, /* what the receiver has of it */
     WIRE_JOB,      /* of jobs: a job_msg (node/jobs/jobs.h) */
-    WIRE_PIECE,    /* of a large frame: where it belongs, bytes (node/wire/chunking.h) */
-    WIRE_PROOF,    /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
-    WIRE_POST,     /* rows: subscriptions and notices (frontend/pubsub_bus.c). From level 1 on */
+    WIRE_CHUNK,    /* of a large frame: where it belongs, bytes (node/wire/chunking.h) */
+    WIRE_AUTH,    /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
+    WIRE_PUBSUB,     /* rows: subscriptions and notices (frontend/pubsub_bus.c). From level 1 on */
 };
 
-#define WIRE_PIECE_HEAD                                                                            \
+#define WIRE_CHUNK_HEAD                                                                            \
     8 /* before the bytes, and all that its checksum is of: they are a frame's */
-struct wire_piece {
+struct wire_chunk {
     uint32_t total, at,
         size; /* of the whole frame; where these bytes lie in it; how many they are */
 };
@@ -58,25 +58,25 @@ struct wire_hello {
     uint64_t disk; /* drawn when the data directory was made */
     /* Its lives (none: it was told that it is of the past, and takes no part), and how far its log
      * reached when the present one began. */
-    struct lives lives;
-    uint64_t log_end;
+    struct incarnation_history history;
+    uint64_t wal_end;
     uint64_t incarnation;
-    uint8_t level;   /* the highest that it can work at (ring/ring.h) */
-    uint64_t knows;  /* the receiver's disk as the sender has recorded it; 0: not yet */
+    uint8_t cluster_version;   /* the highest that it can work at (ring/ring.h) */
+    uint64_t receiver_disk;  /* the receiver's disk as the sender has recorded it; 0: not yet */
     int64_t wall_ms; /* time of day, as the sender believes it by itself (node/core/clock.h) */
     struct bytes peer, client, http, zone; /* where the sender is to be found */
 };
 
 /* What a node says of itself with each WIRE_STATE, before the rows: for `synod status`. */
 struct wire_report {
-    uint64_t leads, keys, disk_bytes, log_bytes, room_bytes, memory_bytes, ops_per_s, uptime_s;
+    uint64_t leads, keys, disk_bytes, wal_bytes, disk_free_bytes, memory_bytes, ops_per_s, uptime_s;
     bool uring;
     /* It wants no leaderships: its log device is slow; others hear somebody whom it does not; its
      * disk is full. */
-    bool slow, cut, crowded, stops;
+    bool slow_wal, partitioned, disk_full, stopping;
     int64_t wall_ms;   /* as in HELLO */
-    uint64_t hears;    /* other nodes */
-    bool full;         /* a row follows for every group of which the sender has a replica */
+    uint64_t reachable_nodes;    /* other nodes */
+    bool complete;         /* a row follows for every group of which the sender has a replica */
     uint64_t write_us; /* a write of its log took, lately */
     uint64_t epoch;    /* of its copy of the cluster map */
     uint64_t echo;     /* t_send of the receiver's last heartbeat that the sender had seen */
@@ -90,16 +90,16 @@ struct wire_state {
     uint16_t replica; /* the sender's, in this group */
     /* The replica's trail (shard/metadata.h): its origin, its sum at `applied`, and at the last
      * multiple of SHARD_MARK_EVERY before (0: not known). */
-    uint64_t origin, sum, mark;
+    uint64_t checksum_origin, checksum, checkpoint_checksum;
     uint64_t chosen, applied, flushed, log_first;
     uint64_t keys, load; /* of its replica; commands a second, if it leads */
     bool leads;          /* the sender serves the group; */
-    bool surely;         /* and holds its lease: nobody else does */
-    bool doubted;        /* its state is to be rebuilt from a peer's */
+    bool has_lease;         /* and holds its lease: nobody else does */
+    bool suspect;        /* its state is to be rebuilt from a peer's */
 };
 
 struct wire_command {
-    uint32_t ticket; /* of who asks (redis/acl/users.h) */
+    uint32_t user_id; /* of who asks (redis/acl/users.h) */
     uint64_t id;     /* of the sender, for the reply */
     uint64_t
         client; /* the sender's client: its commands are done in the order in which they come */
@@ -109,8 +109,8 @@ struct wire_command {
     uint8_t version; /* RESP */
     uint8_t db;
     bool traced;
-    uint64_t room;        /* bytes that the sender can take for the reply */
-    struct value *memory; /* sending: that the last argument lies in, or NULL */
+    uint64_t reply_credit;        /* bytes that the sender can take for the reply */
+    struct shared_buf *shared_args; /* sending: that the last argument lies in, or NULL */
     struct cmd_args args; /* none: it is about the command of that id, which waits for room. Room 0:
                              it is not wanted any more; id 0: nothing that the client reads is */
 };
@@ -120,8 +120,8 @@ enum wire_status {
     WIRE_NOT_DONE, /* nothing was done: not the leader, or it lost the leadership before the entry
                       was chosen; send again */
     WIRE_UNKNOWN,  /* it may or may not have been done */
-    WIRE_FOREIGN,  /* nothing was done: a script came to keys of other groups */
-    WIRE_LARGE,    /* nothing was done yet: the reply is larger than the room for it. It takes so
+    WIRE_CROSS_GROUP,  /* nothing was done: a script came to keys of other groups */
+    WIRE_NEEDS_CREDIT,    /* nothing was done yet: the reply is larger than the room for it. It takes so
                       much (`reply`: 8 bytes) */
     WIRE_MOVED,    /* level 3: nothing was done, because the slot is not in this group any more */
 };
@@ -129,16 +129,16 @@ enum wire_status {
 struct wire_reply {
     uint64_t id;
     uint8_t status;
-    uint64_t upto; /* position in the group's log: whoever has applied that has all that was seen */
+    uint64_t visible_position; /* position in the group's log: whoever has applied that has all that was seen */
     struct bytes reply;
-    struct bytes notices; /* of one that is DONE (redis/command/message.h). From level 1 on */
+    struct bytes messages; /* of one that is DONE (redis/command/message.h). From level 1 on */
 };
 
 struct wire_join { /* addresses that the newcomer listens on */
     uint64_t disk;
     uint32_t capacity;
     bool witness;
-    uint8_t level;
+    uint8_t cluster_version;
     struct bytes peer, client, http, zone;
 };
 
@@ -166,7 +166,7 @@ struct wire_snap {
     struct bytes bytes; /* BEGIN: the header; CHUNK: the chunk */
 };
 enum wire_snap_status {
-    WIRE_SNAP_GOES_ON, /* all up to the sequence came, and there is room for some more */
+    WIRE_SNAP_CONTINUE, /* all up to the sequence came, and there is room for some more */
     WIRE_SNAP_DONE,
     WIRE_SNAP_REFUSED,
     WIRE_SNAP_BEGUN, /* to a BEGIN: all up to the sequence is here, `bytes` is the last key of it */
@@ -183,17 +183,17 @@ bool wire_frame_may_disturb(struct bytes frame);
 size_t wire_begin(struct buf *out, uint8_t type);
 void wire_end(struct buf *out, size_t begun);
 /* The same, of a frame that goes on with bytes which are elsewhere. */
-void wire_end_before(struct buf *out, size_t begun, struct bytes behind);
+void wire_end_with_tail(struct buf *out, size_t begun, struct bytes tail);
 /* A whole WIRE_PAXOS. values: they are in it; else the caller sends them behind it, in order. Its
  * checksum leaves them out: each entry has its value's hash, to be compared by who takes it. */
 void wire_put_paxos(struct buf *out, uint32_t group, const struct paxos_message *m,
                     struct bytes (*value_of)(void *handle), bool values);
 bool wire_get_paxos(struct bytes payload, uint32_t *group, struct bytes *message);
 /* The head of a piece; its bytes follow. */
-void wire_put_piece(struct buf *out, uint32_t total, uint32_t at, uint32_t size);
+void wire_put_chunk(struct buf *out, uint32_t total, uint32_t at, uint32_t size);
 /* 1: `in` begins with one, maybe not whole; 0: with something else, or too little to tell; -1: with
  * a damaged one. */
-int wire_get_piece(struct bytes in, struct wire_piece *p);
+int wire_get_chunk(struct bytes in, struct wire_chunk *p);
 /* Frames of one order must arrive as they were sent, all others may overtake each other. 0: of
  * none.
  */
@@ -209,8 +209,8 @@ void wire_put_text(struct buf *out, uint8_t type, const char *text);
 /* synced: the sender's log is on disk up to here. */
 void wire_put_heartbeat(struct buf *out, const struct lease_heartbeat *h, uint64_t synced);
 bool wire_get_heartbeat(struct bytes payload, struct lease_heartbeat *h, uint64_t *synced);
-void wire_put_answer(struct buf *out, const struct lease_answer *a);
-bool wire_get_answer(struct bytes payload, struct lease_answer *a);
+void wire_put_heartbeat_reply(struct buf *out, const struct lease_reply *a);
+bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a);
 void wire_put_report(struct buf *out, const struct wire_report *r);
 void wire_get_report(struct reader *r, struct wire_report *report);
 void wire_put_state(

@@ -6,28 +6,28 @@
 
 #include "redis/command/command.h"
 
-#define NEEDS_CATEGORIES 23
-const char *needs_category_name(unsigned category); /* "@read" */
-int needs_category(struct bytes name);              /* without the @; -1: there is no such */
-uint32_t needs_categories(const struct command *c); /* a bit for each that it is in */
+#define ACL_CATEGORY_COUNT 23
+const char *acl_category_name(unsigned category); /* "@read" */
+int acl_category_find(struct bytes name);              /* without the @; -1: there is no such */
+uint32_t acl_command_categories(const struct command *c); /* a bit for each that it is in */
 
-enum need {
-    NEED_ANY = 0, /* it learns that the key is there, and how large */
-    NEED_READ = 1,
-    NEED_WRITE = 2,
-    NEED_BOTH = 3,
-    NEED_DATABASES = 4, /* in all of them */
+enum acl_access {
+    ACL_ACCESS_ANY = 0, /* it learns that the key is there, and how large */
+    ACL_ACCESS_READ = 1,
+    ACL_ACCESS_WRITE = 2,
+    ACL_ACCESS_READ_WRITE = 3,
+    ACL_ACCESS_ALL_DATABASES = 4, /* in all of them */
 };
 
-struct key_needs {
+struct acl_key_access {
     uint8_t first, others; /* of its keys, in the order of command_keys */
 };
-struct key_needs needs_of_keys(const struct command *c, const struct cmd_args *a);
+struct acl_key_access acl_required_key_access(const struct command *c, const struct cmd_args *a);
 /* Of all keys there are, for it works on some that it does not name; 0: it does not. */
-unsigned needs_of_all(const struct command *c);
+unsigned acl_required_global_access(const struct command *c);
 /* The databases that it selects or uses, a bit for each, if it is asked in `db`. */
-uint64_t needs_databases(const struct command *c, const struct cmd_args *a, uint8_t db);
+uint64_t acl_required_databases(const struct command *c, const struct cmd_args *a, uint8_t db);
 /* Argument i as logs may show it: no password does. */
-struct bytes needs_shown(const struct command *c, const struct cmd_args *a, uint32_t i);
+struct bytes acl_redact_argument(const struct command *c, const struct cmd_args *a, uint32_t i);
 
 #endif

@@ -11,15 +11,15 @@
 #define SELECTORS_MAX 64
 #define is(word)      bytes_equal_nocase(rule, word)
 
-static struct bytes behind(struct bytes s, size_t size)
+static struct bytes skip_bytes(struct bytes s, size_t size)
 {
     return bytes_of(s.data + size, s.size - size);
 }
 
 /* What `r`, which reads all of `b`, has read since `from`. It reads on behind that. */
-static void take_out(struct buf *b, const uint8_t *from, struct reader *r)
+static void remove_consumed(struct buf *b, const uint8_t *from, struct reader *r)
 {
-    size_t left = reader_left(r);
+    size_t left = reader_remaining(r);
     memmove(b->data + (from - b->data), r->at, left);
     b->size -= (size_t)(r->at - from);
     *r = reader_of(bytes_of(from, left));
@@ -27,9 +27,9 @@ static void take_out(struct buf *b, const uint8_t *from, struct reader *r)
 
 bool user_next_word(struct bytes *text, struct bytes *word)
 {
-    while (text->size && text->data[0] <= ' ') *text = behind(*text, 1);
+    while (text->size && text->data[0] <= ' ') *text = skip_bytes(*text, 1);
     *word = bytes_of(text->data, 0);
-    while (text->size && text->data[0] > ' ') *text = behind(*text, 1), word->size++;
+    while (text->size && text->data[0] > ' ') *text = skip_bytes(*text, 1), word->size++;
     return word->size > 0;
 }
 
@@ -38,7 +38,7 @@ bool user_next_word(struct bytes *text, struct bytes *word)
 struct grant {
     struct selector *to;
     bool allowed;
-    uint64_t rows[USER_COMMANDS / 64]; /* that the rule is about */
+    uint64_t rows[USER_COMMANDS_MAX / 64]; /* that the rule is about */
 };
 
 static void mark_row(struct grant *g, size_t index)
@@ -47,24 +47,24 @@ static void mark_row(struct grant *g, size_t index)
 }
 
 /* Of its rows; word NULL: all that they have. */
-static void forget_firsts(const struct grant *g, const char *word)
+static void remove_first_args(const struct grant *g, const char *word)
 {
-    struct buf *firsts = &g->to->firsts;
-    for (struct reader r = reader_of(buf_bytes(firsts)); reader_left(&r);) {
+    struct buf *firsts = &g->to->first_args;
+    for (struct reader r = reader_of(buf_bytes(firsts)); reader_remaining(&r);) {
         const uint8_t *at = r.at;
         uint16_t index = reader_u16(&r);
-        bool its = g->rows[index / 64] >> index % 64 & 1;
+        bool matches = g->rows[index / 64] >> index % 64 & 1;
         struct bytes first = reader_blob(&r);
-        if (its && (!word || bytes_equal(first, bytes_str(word)))) take_out(firsts, at, &r);
+        if (matches && (!word || bytes_equal(first, bytes_str(word)))) remove_consumed(firsts, at, &r);
     }
 }
 
 static void grant_rows(const struct grant *g)
 {
     uint64_t *have = g->to->commands;
-    for (size_t i = 0; i < USER_COMMANDS / 64; i++)
+    for (size_t i = 0; i < USER_COMMANDS_MAX / 64; i++)
         have[i] = g->allowed ? have[i] | g->rows[i] : have[i] & ~g->rows[i];
-    forget_firsts(g, NULL);
+    remove_first_args(g, NULL);
 }
 
 static void mark_command(void *ctx, const struct command *c)
@@ -74,20 +74,20 @@ static void mark_command(void *ctx, const struct command *c)
 }
 
 /* An earlier rule about the same, or a part of it, says nothing any more. */
-static void remember(struct buf *rules, struct bytes rule)
+static void record_rule(struct buf *rules, struct bytes rule)
 {
-    for (struct reader r = reader_of(buf_bytes(rules)); reader_left(&r);) {
+    for (struct reader r = reader_of(buf_bytes(rules)); reader_remaining(&r);) {
         const uint8_t *at = r.at;
         struct bytes old = reader_blob(&r);
         if (old.size > rule.size && old.data[rule.size] == '|') old.size = rule.size;
-        if (bytes_equal(behind(old, 1), behind(rule, 1))) take_out(rules, at, &r);
+        if (bytes_equal(skip_bytes(old, 1), skip_bytes(rule, 1))) remove_consumed(rules, at, &r);
     }
     buf_blob(rules, rule);
 }
 
 /* Redis 7 has it, and so rules that were written for that may name it. There DEBUG is allowed by
  * any first argument; to forbid one that is mistyped must stay an error. */
-static bool is_of_redis_alone(const char *rule)
+static bool is_redis_only_command(const char *rule)
 {
     static const char *const names[] = {
         "+debug|?*",      "failover",     "latency|graph", "memory|malloc-stats",
@@ -101,7 +101,7 @@ static bool is_of_redis_alone(const char *rule)
 }
 
 /* +select|0, +fcall|name */
-static const char *grant_first(struct grant *g, char *name)
+static const char *grant_first_arg(struct grant *g, char *name)
 {
     char *bar = strrchr(name, '|');
     if (!bar || !bar[1] || !g->allowed) return UNKNOWN;
@@ -110,14 +110,14 @@ static const char *grant_first(struct grant *g, char *name)
     *bar = '|';
     if (!c || c->flags & CMD_CONTAINER) return UNKNOWN;
     if (c->parent) return "Allowing first-arg of a subcommand is not supported";
-    struct buf *firsts = &g->to->firsts;
+    struct buf *firsts = &g->to->first_args;
     mark_row(g, command_index(c));
-    forget_firsts(g, bar + 1); /* they are in the order of the rules */
+    remove_first_args(g, bar + 1); /* they are in the order of the rules */
     buf_u16(firsts, (uint16_t)command_index(c));
     return buf_blob(firsts, bytes_str(bar + 1)), NULL;
 }
 
-static const char *apply_commands(struct selector *s, struct users *among, struct bytes rule)
+static const char *apply_commands(struct selector *s, struct users *owner, struct bytes rule)
 {
     struct grant g = {s, rule.data[0] == '+'};
     char text[COMMAND_NAME_MAX] = "";
@@ -126,12 +126,12 @@ static const char *apply_commands(struct selector *s, struct users *among, struc
     if (strcmp(text + 1, "@all") == 0) {
         memset(s->commands, g.allowed ? 0xff : 0, sizeof s->commands);
         s->from_all = g.allowed;
-        return buf_clear(&s->rules), buf_clear(&s->firsts), NULL;
+        return buf_clear(&s->rules), buf_clear(&s->first_args), NULL;
     }
-    int category = text[1] == '@' ? needs_category(behind(rule, 2)) : -1;
+    int category = text[1] == '@' ? acl_category_find(skip_bytes(rule, 2)) : -1;
     const struct command *c = command_named(text + 1);
     if (category >= 0) {
-        const uint32_t *in = users_categories(among);
+        const uint32_t *in = users_categories(owner);
         for (size_t i = 0, rows = command_rows(); i < rows; i++)
             if (in[i] >> category & 1) mark_row(&g, i);
         grant_rows(&g);
@@ -139,43 +139,43 @@ static const char *apply_commands(struct selector *s, struct users *among, struc
         mark_command(&g, c);
         grant_rows(&g);
     } else {
-        const char *wrong = is_of_redis_alone(text) ? NULL : grant_first(&g, text + 1);
-        if (wrong) return wrong;
-        s->new_rules = true;
+        const char *problem = is_redis_only_command(text) ? NULL : grant_first_arg(&g, text + 1);
+        if (problem) return problem;
+        s->needs_version_2 = true;
     }
-    return remember(&s->rules, bytes_str(text)), NULL;
+    return record_rule(&s->rules, bytes_str(text)), NULL;
 }
 
-static void add_pattern(struct buf *patterns, uint8_t met, struct bytes pattern)
+static void add_pattern(struct buf *patterns, uint8_t granted, struct bytes pattern)
 {
-    for (struct reader r = reader_of(buf_bytes(patterns)); reader_left(&r);) {
+    for (struct reader r = reader_of(buf_bytes(patterns)); reader_remaining(&r);) {
         uint8_t *had = patterns->data + (r.at - patterns->data);
         (void)reader_u8(&r);
         if (!bytes_equal(reader_blob(&r), pattern)) continue;
-        *had |= met;
+        *had |= granted;
         return;
     }
     size_t plain = 0;
     while (plain < pattern.size && !strchr("*?[\\", pattern.data[plain])) plain++;
     bool prefix = plain + 1 == pattern.size && pattern.data[plain] == '*';
-    buf_u8(patterns, met | (prefix ? USER_PREFIX : 0));
+    buf_u8(patterns, granted | (prefix ? USER_PREFIX : 0));
     buf_blob(patterns, pattern);
 }
 
 static const char *apply_keys(struct selector *s, struct bytes rule)
 {
-    uint8_t met = rule.data[0] == '~' ? NEED_BOTH : 0;
-    size_t at = !met;
+    uint8_t granted = rule.data[0] == '~' ? ACL_ACCESS_READ_WRITE : 0;
+    size_t at = !granted;
     for (; at < rule.size && strchr("RrWw", rule.data[at]); at++)
-        met |= toupper(rule.data[at]) == 'R' ? NEED_READ : NEED_WRITE;
-    if (!met || at == rule.size || rule.data[at] != '~') return SYNTAX;
-    struct bytes pattern = behind(rule, at + 1);
+        granted |= toupper(rule.data[at]) == 'R' ? ACL_ACCESS_READ : ACL_ACCESS_WRITE;
+    if (!granted || at == rule.size || rule.data[at] != '~') return SYNTAX;
+    struct bytes pattern = skip_bytes(rule, at + 1);
     if (bytes_equal(pattern, BYTES("*")))
-        s->of_all |= met;
-    else if (s->of_all == NEED_BOTH)
+        s->all_keys_access |= granted;
+    else if (s->all_keys_access == ACL_ACCESS_READ_WRITE)
         return "It has all keys already; begin with 'resetkeys'";
-    if (s->of_all == NEED_BOTH) buf_clear(&s->keys), met = NEED_BOTH;
-    return add_pattern(&s->keys, met, pattern), NULL;
+    if (s->all_keys_access == ACL_ACCESS_READ_WRITE) buf_clear(&s->keys), granted = ACL_ACCESS_READ_WRITE;
+    return add_pattern(&s->keys, granted, pattern), NULL;
 }
 
 static const char *apply_channels(struct selector *s, struct bytes rule)
@@ -184,7 +184,7 @@ static const char *apply_channels(struct selector *s, struct bytes rule)
         s->all_channels = true, buf_clear(&s->channels);
     else if (s->all_channels)
         return "It has all channels already; begin with 'resetchannels'";
-    return add_pattern(&s->channels, 0, behind(rule, 1)), NULL;
+    return add_pattern(&s->channels, 0, skip_bytes(rule, 1)), NULL;
 }
 
 static const char *apply_databases(struct selector *s, struct bytes list)
@@ -202,18 +202,18 @@ static const char *apply_databases(struct selector *s, struct bytes list)
     return NULL;
 }
 
-static const char *selector_apply(struct selector *s, struct users *among, struct bytes rule)
+static const char *selector_apply(struct selector *s, struct users *owner, struct bytes rule)
 {
     if (is("allkeys")) rule = BYTES("~*");
     if (is("allchannels")) rule = BYTES("&*");
     if (is("allcommands")) rule = BYTES("+@all");
     if (is("nocommands")) rule = BYTES("-@all");
-    if (strchr("+-", rule.data[0])) return apply_commands(s, among, rule);
+    if (strchr("+-", rule.data[0])) return apply_commands(s, owner, rule);
     if (strchr("~%", rule.data[0])) return apply_keys(s, rule);
     if (rule.data[0] == '&') return apply_channels(s, rule);
-    if (bytes_begins(rule, "db=")) return apply_databases(s, behind(rule, 3));
+    if (bytes_starts_with(rule, "db=")) return apply_databases(s, skip_bytes(rule, 3));
     if (is("resetkeys"))
-        s->of_all = 0, buf_clear(&s->keys);
+        s->all_keys_access = 0, buf_clear(&s->keys);
     else if (is("resetchannels"))
         s->all_channels = false, buf_clear(&s->channels);
     else if (is("alldbs") || is("resetdbs"))
@@ -231,36 +231,36 @@ static void selector_add(struct user *u)
     u->selector[u->selectors++] = (struct selector){.databases = UINT64_MAX};
 }
 
-static void selectors_keep(struct user *u, uint32_t count)
+static void selectors_truncate(struct user *u, uint32_t count)
 {
     while (u->selectors > count) {
         struct selector *s = &u->selector[--u->selectors];
-        buf_deinit(&s->rules), buf_deinit(&s->firsts);
+        buf_deinit(&s->rules), buf_deinit(&s->first_args);
         buf_deinit(&s->keys), buf_deinit(&s->channels);
     }
 }
 
-void user_init(struct user *u, struct users *among, uint32_t id, struct bytes name)
+void user_init(struct user *u, struct users *owner, uint32_t id, struct bytes name)
 {
-    ASSERT(name.size && name.size <= USER_NAME_MAX && command_rows() <= USER_COMMANDS);
-    *u = (struct user){among, id};
+    ASSERT(name.size && name.size <= USER_NAME_MAX && command_rows() <= USER_COMMANDS_MAX);
+    *u = (struct user){owner, id};
     memcpy(u->name, name.data, name.size);
-    u->pass = mem_zalloc(USER_PASSES * sizeof *u->pass);
+    u->cache = mem_zalloc(USER_CACHE_SIZE * sizeof *u->cache);
     selector_add(u);
 }
 
 void user_deinit(struct user *u)
 {
-    selectors_keep(u, 0);
+    selectors_truncate(u, 0);
     mem_free(u->selector);
-    mem_free(u->pass);
+    mem_free(u->cache);
     buf_deinit(&u->hashes);
 }
 
 static void reset(struct user *u)
 {
     struct user was = *u;
-    user_init(u, was.among, was.id, bytes_str(was.name));
+    user_init(u, was.owner, was.id, bytes_str(was.name));
     user_deinit(&was);
 }
 
@@ -268,12 +268,12 @@ static const char *apply_hash(struct user *u, bool adds, struct bytes hash)
 {
     size_t digits = 0;
     while (digits < hash.size && strchr("0123456789abcdef", hash.data[digits])) digits++;
-    if (digits != USER_HASH || hash.size != USER_HASH)
+    if (digits != USER_HASH_SIZE || hash.size != USER_HASH_SIZE)
         return "A password's hash is 64 hexadecimal digits, in lower case";
     size_t before = u->hashes.size;
-    for (struct reader r = reader_of(buf_bytes(&u->hashes)); reader_left(&r);) {
-        struct bytes had = reader_take(&r, USER_HASH);
-        if (bytes_equal(had, hash)) take_out(&u->hashes, had.data, &r);
+    for (struct reader r = reader_of(buf_bytes(&u->hashes)); reader_remaining(&r);) {
+        struct bytes had = reader_take(&r, USER_HASH_SIZE);
+        if (bytes_equal(had, hash)) remove_consumed(&u->hashes, had.data, &r);
     }
     if (!adds && u->hashes.size == before) return "The user has no such password";
     if (adds) u->nopass = false, buf_append_bytes(&u->hashes, hash);
@@ -290,28 +290,28 @@ static const char *apply_limit(uint32_t *limit, struct bytes number)
 
 static const char *const audits[] = {"audit=none", "audit=reads", "audit=writes", "audit=all"};
 
-static const char *apply_own(struct user *u, struct bytes rule)
+static const char *apply_user_rule(struct user *u, struct bytes rule)
 {
-    if (strchr("#!", rule.data[0])) return apply_hash(u, rule.data[0] == '#', behind(rule, 1));
-    if (bytes_begins(rule, "maxclients=")) return apply_limit(&u->clients_max, behind(rule, 11));
-    if (bytes_begins(rule, "maxbytes=")) return apply_limit(&u->bytes_max, behind(rule, 9));
-    if (bytes_begins(rule, "maxops=")) return apply_limit(&u->ops_max, behind(rule, 7));
-    for (uint8_t i = 0; i <= NEED_BOTH; i++)
+    if (strchr("#!", rule.data[0])) return apply_hash(u, rule.data[0] == '#', skip_bytes(rule, 1));
+    if (bytes_starts_with(rule, "maxclients=")) return apply_limit(&u->clients_max, skip_bytes(rule, 11));
+    if (bytes_starts_with(rule, "maxbytes=")) return apply_limit(&u->bytes_max, skip_bytes(rule, 9));
+    if (bytes_starts_with(rule, "maxops=")) return apply_limit(&u->ops_max, skip_bytes(rule, 7));
+    for (uint8_t i = 0; i <= ACL_ACCESS_READ_WRITE; i++)
         if (is(audits[i])) return u->audit = i, NULL;
     if (is("on") || is("off"))
         u->on = is("on");
     else if (is("nopass") || is("resetpass"))
         u->nopass = is("nopass"), buf_clear(&u->hashes);
     else if (is("clearselectors"))
-        selectors_keep(u, 1);
+        selectors_truncate(u, 1);
     else if (is("reset"))
         reset(u);
     else if (!is("sanitize-payload") && !is("skip-sanitize-payload")) /* payloads always are */
-        return selector_apply(u->selector, u->among, rule);
+        return selector_apply(u->selector, u->owner, rule);
     return NULL;
 }
 
-static bool closes(struct bytes word)
+static bool ends_selector(struct bytes word)
 {
     return word.size && word.data[word.size - 1] == ')';
 }
@@ -319,33 +319,33 @@ static bool closes(struct bytes word)
 /* *within: between parentheses. */
 static const char *apply_word(struct user *u, struct bytes word, bool *within)
 {
-    if (!*within && word.data[0] != '(') return apply_own(u, word);
+    if (!*within && word.data[0] != '(') return apply_user_rule(u, word);
     if (!*within && u->selectors == SELECTORS_MAX) return "Too many selectors";
-    if (!*within) selector_add(u), word = behind(word, 1);
-    *within = !closes(word);
+    if (!*within) selector_add(u), word = skip_bytes(word, 1);
+    *within = !ends_selector(word);
     word.size -= !*within;
-    if (closes(word))
+    if (ends_selector(word))
         return "Within a selector write [)] at a pattern's end"; /* read again, it would end there
                                                                   */
-    return word.size ? selector_apply(&u->selector[u->selectors - 1], u->among, word) : NULL;
+    return word.size ? selector_apply(&u->selector[u->selectors - 1], u->owner, word) : NULL;
 }
 
-bool user_apply(struct user *u, struct bytes rules, struct buf *why)
+bool user_apply(struct user *u, struct bytes rules, struct buf *error)
 {
     bool within = false;
-    memset(u->pass, 0, USER_PASSES * sizeof *u->pass);
+    memset(u->cache, 0, USER_CACHE_SIZE * sizeof *u->cache);
     if (rules.size > USER_TEXT_MAX)
-        return buf_printf(why, "A user's rules are 32 KiB at most"), false;
+        return buf_printf(error, "A user's rules are 32 KiB at most"), false;
     for (struct bytes word; user_next_word(&rules, &word);) {
-        const char *wrong = apply_word(u, word, &within);
-        if (!wrong) continue;
-        buf_printf(why, "Error in ACL SETUSER modifier '%.*s': %s",
-                   (int)(word.size < 80 ? word.size : 80), word.data, wrong);
+        const char *problem = apply_word(u, word, &within);
+        if (!problem) continue;
+        buf_printf(error, "Error in ACL SETUSER modifier '%.*s': %s",
+                   (int)(word.size < 80 ? word.size : 80), word.data, problem);
         return false;
     }
-    if (within) return buf_printf(why, "Unmatched parenthesis in acl selector"), false;
+    if (within) return buf_printf(error, "Unmatched parenthesis in acl selector"), false;
     const struct selector *s = u->selector;
-    u->almighty = s->from_all && !s->rules.size && s->of_all == NEED_BOTH && s->all_channels &&
+    u->unrestricted = s->from_all && !s->rules.size && s->all_keys_access == ACL_ACCESS_READ_WRITE && s->all_channels &&
                   !~s->databases;
     return true;
 }
@@ -355,8 +355,8 @@ bool user_apply(struct user *u, struct bytes rules, struct buf *why)
 static void put_patterns(const struct buf *patterns, struct buf *out)
 {
     static const char *const sign[] = {" &", " %R~", " %W~", " ~"};
-    for (struct reader r = reader_of(buf_bytes(patterns)); reader_left(&r);) {
-        buf_append_bytes(out, bytes_str(sign[reader_u8(&r) & NEED_BOTH]));
+    for (struct reader r = reader_of(buf_bytes(patterns)); reader_remaining(&r);) {
+        buf_append_bytes(out, bytes_str(sign[reader_u8(&r) & ACL_ACCESS_READ_WRITE]));
         buf_append_bytes(out, reader_blob(&r));
     }
 }
@@ -364,7 +364,7 @@ static void put_patterns(const struct buf *patterns, struct buf *out)
 static void put_commands(const struct selector *s, struct buf *out)
 {
     buf_printf(out, " %c@all", s->from_all ? '+' : '-');
-    for (struct reader r = reader_of(buf_bytes(&s->rules)); reader_left(&r);)
+    for (struct reader r = reader_of(buf_bytes(&s->rules)); reader_remaining(&r);)
         buf_u8(out, ' '), buf_append_bytes(out, reader_blob(&r));
 }
 
@@ -387,8 +387,8 @@ static void put_flags(const struct user *u, struct buf *out)
 void user_describe(const struct user *u, struct buf *out)
 {
     put_flags(u, out);
-    for (size_t at = 0; at < u->hashes.size; at += USER_HASH)
-        buf_printf(out, " #"), buf_append(out, u->hashes.data + at, USER_HASH);
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+        buf_printf(out, " #"), buf_append(out, u->hashes.data + at, USER_HASH_SIZE);
     for (uint32_t i = 0; i < u->selectors; i++) {
         const struct selector *s = &u->selector[i];
         if (i) buf_u8(out, ' ');
@@ -405,11 +405,11 @@ void user_describe(const struct user *u, struct buf *out)
 static void reply_rules(const char *name, struct buf *take_text, struct reply *out)
 {
     reply_bulk_str(out, name);
-    reply_bulk(out, take_text->size ? behind(buf_bytes(take_text), 1) : BYTES(""));
+    reply_bulk(out, take_text->size ? skip_bytes(buf_bytes(take_text), 1) : BYTES(""));
     buf_deinit(take_text);
 }
 
-static size_t fields_of(const struct selector *s)
+static size_t reply_field_count(const struct selector *s)
 {
     return ~s->databases ? 4 : 3;
 }
@@ -429,16 +429,16 @@ void user_reply(const struct user *u, struct reply *out)
     size_t count = 0;
     put_flags(u, &flags);
     for (size_t i = 0; i < flags.size; i++) count += flags.data[i] == ' ';
-    reply_map(out, 3 + fields_of(u->selector));
+    reply_map(out, 3 + reply_field_count(u->selector));
     reply_bulk_str(out, "flags"), reply_set(out, count);
     for (struct bytes rest = buf_bytes(&flags), word; user_next_word(&rest, &word);)
         reply_bulk(out, word);
     buf_deinit(&flags);
-    reply_bulk_str(out, "passwords"), reply_array(out, u->hashes.size / USER_HASH);
-    for (size_t at = 0; at < u->hashes.size; at += USER_HASH)
-        reply_bulk(out, bytes_of(u->hashes.data + at, USER_HASH));
+    reply_bulk_str(out, "passwords"), reply_array(out, u->hashes.size / USER_HASH_SIZE);
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+        reply_bulk(out, bytes_of(u->hashes.data + at, USER_HASH_SIZE));
     reply_selector(u->selector, out);
     reply_bulk_str(out, "selectors"), reply_array(out, u->selectors - 1);
     for (uint32_t i = 1; i < u->selectors; i++)
-        reply_map(out, fields_of(&u->selector[i])), reply_selector(&u->selector[i], out);
+        reply_map(out, reply_field_count(&u->selector[i])), reply_selector(&u->selector[i], out);
 }

@@ -7,56 +7,56 @@
 #include "redis/acl/required.h"
 
 #define USER_NAME_MAX 128
-#define USER_HASH     64          /* hex digits */
+#define USER_HASH_SIZE     64          /* hex digits */
 #define USER_TEXT_MAX (32u << 10) /* of one's rules */
-#define USER_COMMANDS 1024        /* rows of the command table, at most */
+#define USER_COMMANDS_MAX 1024        /* rows of the command table, at most */
 
 #define USER_PREFIX 0x80 /* nothing in a pattern is special but a * at its end */
 
 /* A command is allowed if one selector allows all that it needs. */
 struct selector {
-    uint64_t commands[USER_COMMANDS / 64]; /* by command_index */
+    uint64_t commands[USER_COMMANDS_MAX / 64]; /* by command_index */
     bool from_all;                         /* they came about from all, or from none, */
     struct buf rules;                      /* ... by these: blobs */
-    struct buf firsts;                     /* also: command_index:2 · with this argument, blob */
+    struct buf first_args;                     /* also: command_index:2 · with this argument, blob */
     struct buf keys, channels;             /* enum need, USER_PREFIX:1 · pattern blob; and more */
-    uint8_t of_all;                        /* enum need: what is met for every key */
+    uint8_t all_keys_access;                        /* enum need: what is met for every key */
     bool all_channels;
-    bool new_rules; /* nodes below level 2 cannot read them */
+    bool needs_version_2; /* nodes below level 2 cannot read them */
     uint64_t databases;
 };
 
 /* What was allowed lately, and why: this command on any one key that begins so. */
-#define USER_PASSES 16
-struct user_pass {
+#define USER_CACHE_SIZE 16
+struct user_cache_entry {
     const struct command *command; /* NULL: none */
-    struct bytes head;
-    uint64_t word, mask; /* of a head of 8 bytes at most, big-endian */
+    struct bytes prefix;
+    uint64_t prefix_bits, mask; /* of a head of 8 bytes at most, big-endian */
     uint8_t db;
 };
 
 struct user {
-    struct users *among;
+    struct users *owner;
     uint32_t id; /* no other ever had it; never 0 */
     char name[USER_NAME_MAX + 1];
     bool on, nopass;
-    bool almighty; /* nothing need be asked */
+    bool unrestricted; /* nothing need be asked */
     uint8_t audit; /* enum need: the commands on keys that are recorded */
     uint32_t clients_max, ops_max, bytes_max; /* at each node; a second; in flight. 0: any */
     struct buf hashes;
     struct selector *selector; /* the first is its own, the others stood in parentheses */
     uint32_t selectors;
-    struct user_pass *pass; /* [USER_PASSES]; the reactor's */
+    struct user_cache_entry *cache; /* [USER_PASSES]; the reactor's */
 
     uint32_t clients;    /* the node's: connections now, */
-    uint64_t paid_until; /* ... and when the commands so far are within ops_max */
+    uint64_t rate_limit_until; /* ... and when the commands so far are within ops_max */
 };
 
 /* It is off, and may do nothing. */
-void user_init(struct user *u, struct users *among, uint32_t id, struct bytes name);
+void user_init(struct user *u, struct users *owner, uint32_t id, struct bytes name);
 void user_deinit(struct user *u);
 /* Applies rules, separated by spaces. False: `why` has a line, and the user is of no use. */
-bool user_apply(struct user *u, struct bytes rules, struct buf *why);
+bool user_apply(struct user *u, struct bytes rules, struct buf *error);
 /* Appends rules that make a new user the same. */
 void user_describe(const struct user *u, struct buf *out);
 void user_reply(const struct user *u, struct reply *out); /* ACL GETUSER */
@@ -79,38 +79,38 @@ struct denial {
 };
 
 /* Of a command whose arity fits, asked in database `db`. */
-struct denial user_judge(const struct user *u, const struct command *c, const struct cmd_args *a,
+struct denial user_check_command(const struct user *u, const struct command *c, const struct cmd_args *a,
                          uint8_t db);
 /* The quick way to the same for most of what is allowed, once user_note_pass was told of its like.
  */
-static inline struct user_pass *user_pass_of(const struct user *u, const struct command *c)
+static inline struct user_cache_entry *user_cache_slot(const struct user *u, const struct command *c)
 {
-    return &u->pass[((uintptr_t)c * 0x9e3779b97f4a7c15ull >> 32) % USER_PASSES];
+    return &u->cache[((uintptr_t)c * 0x9e3779b97f4a7c15ull >> 32) % USER_CACHE_SIZE];
 }
-static inline bool user_passes(const struct user *u, const struct command *c,
+static inline bool user_cache_allows(const struct user *u, const struct command *c,
                                const struct cmd_args *a, uint8_t db)
 {
-    const struct user_pass *p = user_pass_of(u, c);
-    if (p->command != c || p->db != db || a->v[1].size < p->head.size) return false;
-    if (p->head.size > 8 || a->v[1].size < 8)
-        return memcmp(a->v[1].data, p->head.data, p->head.size) == 0;
-    return (be64_get(a->v[1].data) & p->mask) == p->word;
+    const struct user_cache_entry *p = user_cache_slot(u, c);
+    if (p->command != c || p->db != db || a->v[1].size < p->prefix.size) return false;
+    if (p->prefix.size > 8 || a->v[1].size < 8)
+        return memcmp(a->v[1].data, p->prefix.data, p->prefix.size) == 0;
+    return (be64_get(a->v[1].data) & p->mask) == p->prefix_bits;
 }
-void user_note_pass(const struct user *u, const struct command *c, const struct cmd_args *a,
+void user_cache_add(const struct user *u, const struct command *c, const struct cmd_args *a,
                     uint8_t db);
 /* For keys that a command comes upon. u NULL: anybody. Any thread. */
 bool user_may_read(const struct user *u, uint8_t db, struct bytes key);
 /* For a command that works on keys of database 0 which it does not name. Does a selector that has
  * the command allow `need` of: this key; all that begin so; all that match this pattern? Of the
  * last two it is known if the rule is a prefix and a *, or that very pattern. */
-enum user_keys { USER_KEY, USER_BEGINS, USER_MATCHES };
+enum user_keys { USER_KEY, USER_KEYS_WITH_PREFIX, USER_KEYS_MATCHING };
 bool user_may_use(const struct user *u, const struct command *c, unsigned need, struct bytes text,
                   enum user_keys how);
 /* Returns true if the user may run any command that changes a named key. EVAL and FCALL do not
  * count, because they change keys only through other commands. u NULL: anybody. */
 bool user_has_write_command(const struct user *u);
-bool user_same_rights(const struct user *a, const struct user *b);
-bool user_may_listen(const struct user *u, struct bytes name, bool pattern);
+bool user_same_permissions(const struct user *a, const struct user *b);
+bool user_may_subscribe(const struct user *u, struct bytes name, bool pattern);
 /* Appends "User u has no permissions to ...". */
 void denial_explain(const struct user *u, const struct denial *d, struct buf *out);
 

@@ -2,14 +2,14 @@
 #include "base/mem.h"
 #include "redis/internal/cluster_map_rows.h"
 
-#define FAIL(...) (buf_printf(why, __VA_ARGS__), false)
+#define FAIL(...) (buf_printf(error, __VA_ARGS__), false)
 
 const uint32_t *users_categories(struct users *all)
 {
     if (all->categories) return all->categories;
     uint32_t *in = all->categories = mem_alloc(command_rows() * sizeof *in);
-    for (const struct command_rows *t = command_table; t < command_table + COMMAND_ROWS; t++)
-        for (size_t i = 0; i < *t->count; i++) *in++ = needs_categories(&t->row[i]);
+    for (const struct command_rows *t = command_table; t < command_table + COMMAND_TABLE_COUNT; t++)
+        for (size_t i = 0; i < *t->count; i++) *in++ = acl_command_categories(&t->row[i]);
     return all->categories;
 }
 
@@ -20,23 +20,23 @@ struct user *users_find(const struct users *all, struct bytes name)
     return NULL;
 }
 
-static struct user *add(struct users *all, uint32_t id, struct bytes name)
+static struct user *add_user(struct users *all, uint32_t id, struct bytes name)
 {
     struct user *u = mem_alloc(sizeof *u);
     user_init(u, all, id, name);
     all->user = mem_realloc(all->user, (all->count + 1) * sizeof(struct user *));
     map_put(&all->by_id, id, u);
-    all->near[id % USERS_NEAR] = u;
+    all->cache[id % USERS_CACHE_SIZE] = u;
     return all->user[all->count++] = u;
 }
 
-static void drop(struct users *all, struct user *u)
+static void remove_user(struct users *all, struct user *u)
 {
     uint32_t at = --all->count;
     while (all->user[at] != u) at--;
     all->user[at] = all->user[all->count];
     (void)map_remove(&all->by_id, u->id);
-    all->near[u->id % USERS_NEAR] = NULL;
+    all->cache[u->id % USERS_CACHE_SIZE] = NULL;
     user_deinit(u);
     mem_free(u);
 }
@@ -45,22 +45,22 @@ struct users *users_decode(struct bytes row)
 {
     struct users *all = mem_zalloc(sizeof *all);
     struct reader r = reader_of(row);
-    struct buf why = {0};
-    all->holders = 1;
+    struct buf error = {0};
+    all->refcount = 1;
     all->last_id = row.size ? reader_u32(&r) : 1;
-    user_init(&all->nobody, all, UINT32_MAX, BYTES("(unknown)"));
-    while (reader_left(&r) && all->count < USERS_MAX) {
+    user_init(&all->unknown_user, all, UINT32_MAX, BYTES("(unknown)"));
+    while (reader_remaining(&r) && all->count < USERS_MAX) {
         uint32_t id = reader_u32(&r);
         struct bytes name = reader_blob(&r), rules = reader_blob(&r);
         if (r.bad || !id || !name.size || name.size > USER_NAME_MAX ||
             memchr(name.data, 0, name.size))
             break;
-        struct user *u = add(all, id, name);
-        if (!user_apply(u, rules, &why)) (void)user_apply(u, BYTES("reset"), &why);
+        struct user *u = add_user(all, id, name);
+        if (!user_apply(u, rules, &error)) (void)user_apply(u, BYTES("reset"), &error);
     }
-    if (!all->count) (void)add(all, 1, BYTES("default"));
-    if (!row.size) (void)user_apply(all->user[0], BYTES("on nopass ~* &* +@all"), &why);
-    buf_deinit(&why);
+    if (!all->count) (void)add_user(all, 1, BYTES("default"));
+    if (!row.size) (void)user_apply(all->user[0], BYTES("on nopass ~* &* +@all"), &error);
+    buf_deinit(&error);
     return all;
 }
 
@@ -80,16 +80,16 @@ void users_encode(const struct users *all, struct buf *out)
 
 void users_release(struct users *all)
 {
-    if (!all || --all->holders) return;
-    while (all->count) drop(all, all->user[all->count - 1]);
-    user_deinit(&all->nobody);
+    if (!all || --all->refcount) return;
+    while (all->count) remove_user(all, all->user[all->count - 1]);
+    user_deinit(&all->unknown_user);
     map_deinit(&all->by_id);
     mem_free(all->user), mem_free(all->categories), mem_free(all);
 }
 
 /* ---- changes ---- */
 
-static bool set(struct users *all, struct bytes name, struct bytes rules, struct buf *why)
+static bool set_user(struct users *all, struct bytes name, struct bytes rules, struct buf *error)
 {
     struct user *u = users_find(all, name);
     struct bytes rest = name, word;
@@ -102,21 +102,21 @@ static bool set(struct users *all, struct bytes name, struct bytes rules, struct
     if (!u && all->count == USERS_MAX) return FAIL("There are %d users at most", USERS_MAX);
     if (!u && all->last_id >= USERS_ID_MAX)
         return FAIL("All user ids are used, so no user can be created; change an existing user");
-    if (!u) u = add(all, ++all->last_id, name);
-    if (!user_apply(u, rules, why)) return false;
+    if (!u) u = add_user(all, ++all->last_id, name);
+    if (!user_apply(u, rules, error)) return false;
     user_describe(u, &text);
     size_t size = text.size;
     buf_deinit(&text);
     return size <= USER_TEXT_MAX || FAIL("A user's rules are 32 KiB at most");
 }
 
-static bool load_line(struct users *all, struct bytes line, struct map *named, struct buf *why)
+static bool load_line(struct users *all, struct bytes line, struct map *named, struct buf *error)
 {
     struct bytes word, name;
     if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
     if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
         return FAIL("A line is: user NAME RULE ...");
-    if (!set(all, name, BYTES("reset"), why) || !set(all, name, line, why)) return false;
+    if (!set_user(all, name, BYTES("reset"), error) || !set_user(all, name, line, error)) return false;
     struct user *u = users_find(all, name);
     if (map_get(named, u->id)) return FAIL("Duplicate user '%s'", u->name);
     map_put(named, u->id, u);
@@ -124,67 +124,67 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
 }
 
 /* A `default` that it does not name stays as it is: Redis would open it to everybody. */
-bool users_load(struct users *all, struct bytes text, struct buf *why)
+bool users_load(struct users *all, struct bytes text, struct buf *error)
 {
     struct map named = {0};
     bool good = true;
     for (size_t from = 0, at = 0, line = 1; good && from < text.size; at++) {
         if (at < text.size && text.data[at] != '\n') continue;
-        good = load_line(all, bytes_of(text.data + from, at - from), &named, why) ||
+        good = load_line(all, bytes_of(text.data + from, at - from), &named, error) ||
                FAIL(" (line %zu; no user was changed)", line);
         from = at + 1, line++;
     }
     for (uint32_t i = all->count; i-- > 1;)
-        if (!map_get(&named, all->user[i]->id)) drop(all, all->user[i]);
+        if (!map_get(&named, all->user[i]->id)) remove_user(all, all->user[i]);
     map_deinit(&named);
     return good;
 }
 
-static bool change(struct users *all, const struct cmd_args *a, struct buf *why)
+static bool apply_change(struct users *all, const struct cmd_args *a, struct buf *error)
 {
-    if (arg_is(a, 4, "set") && a->count == 7) return set(all, a->v[5], a->v[6], why);
-    if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], why);
+    if (arg_is(a, 4, "set") && a->count == 7) return set_user(all, a->v[5], a->v[6], error);
+    if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
         if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");
-        if (u) drop(all, u);
+        if (u) remove_user(all, u);
     }
     return true;
 }
 
-static bool has_new_rules(const struct user *u)
+static bool uses_version_2_rules(const struct user *u)
 {
     for (uint32_t i = 0; i < u->selectors; i++)
-        if (u->selector[i].new_rules) return true;
+        if (u->selector[i].needs_version_2) return true;
     return u->bytes_max;
 }
 
 void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_row row;
-    struct buf why = {0}, list = {0};
-    if (!change_begin(&c, v, out)) return;
-    if (a->count < 5 || !c.settings.level) return reply_error(out, ERR_SYNTAX);
-    enum row_found found = row_get(v, RING_ROW_USERS, 0, &row);
+    struct buf error = {0}, list = {0};
+    if (!map_change_begin(&c, v, out)) return;
+    if (a->count < 5 || !c.settings.cluster_version) return reply_error(out, ERR_SYNTAX);
+    enum row_found found = map_get_row(v, RING_ROW_USERS, 0, &row);
     if (found == ROW_MISS) return;
-    struct users *all = users_decode(found == ROW_THERE ? row.users.list : a->v[3]);
+    struct users *all = users_decode(found == ROW_FOUND ? row.users.list : a->v[3]);
     uint32_t before = all->count;
-    if (change(all, a, &why)) users_encode(all, &list);
-    for (uint32_t i = 0; c.settings.level < 2 && i < all->count && !why.size; i++)
-        if (has_new_rules(all->user[i]))
-            buf_printf(&why,
+    if (apply_change(all, a, &error)) users_encode(all, &list);
+    for (uint32_t i = 0; c.settings.cluster_version < 2 && i < all->count && !error.size; i++)
+        if (uses_version_2_rules(all->user[i]))
+            buf_printf(&error,
                        "maxbytes, and rules for a first argument or a command that only Redis "
                        "has, are there once all nodes are upgraded");
     if (list.size > USERS_BYTES_MAX)
-        buf_printf(&why, "All users' rules together are 256 KiB at most");
-    if (why.size) {
-        reply_errorf(out, "ERR %.*s", (int)why.size, why.data);
+        buf_printf(&error, "All users' rules together are 256 KiB at most");
+    if (error.size) {
+        reply_errorf(out, "ERR %.*s", (int)error.size, error.data);
     } else {
-        row_put(&c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
-        change_decree(&c);
+        map_put_row(&c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
+        map_change_end_with_epoch(&c);
         arg_is(a, 4, "del") ? reply_i64(out, before - all->count) : reply_ok(out);
     }
     users_release(all);
-    buf_deinit(&why), buf_deinit(&list);
+    buf_deinit(&error), buf_deinit(&list);
 }

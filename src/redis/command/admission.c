@@ -8,20 +8,20 @@
 
 #define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
 
-static bool has_rights(const struct gate *g, const struct command *c, const struct cmd_args *a,
+static bool check_acl(const struct admission *g, const struct command *c, const struct cmd_args *a,
                        struct reply *out)
 {
-    struct denial d = user_judge(g->user, c, a, g->db);
-    const struct users *all = g->user->among;
+    struct denial d = user_check_command(g->user, c, a, g->db);
+    const struct users *all = g->user->owner;
     struct buf text = {0};
-    if (!d.kind && g->way == GATE_SCRIPT && g->user->audit && all->called)
-        all->called(all->ctx, g->user, c, a, g->db);
-    if (!d.kind && !g->user->audit) user_note_pass(g->user, c, a, g->db);
+    if (!d.kind && g->source == ADMISSION_SCRIPT && g->user->audit && all->on_script_call)
+        all->on_script_call(all->ctx, g->user, c, a, g->db);
+    if (!d.kind && !g->user->audit) user_cache_add(g->user, c, a, g->db);
     if (!d.kind) return true;
-    if (all->denied)
-        all->denied(all->ctx, g->user, &d,
-                    g->way == GATE_SCRIPT   ? "lua"
-                    : g->way == GATE_CLIENT ? "toplevel"
+    if (all->on_denied)
+        all->on_denied(all->ctx, g->user, &d,
+                    g->source == ADMISSION_SCRIPT   ? "lua"
+                    : g->source == ADMISSION_CLIENT ? "toplevel"
                                             : "multi");
     denial_explain(g->user, &d, &text);
     reply_errorf(out, "NOPERM %.*s", (int)text.size, text.data);
@@ -36,29 +36,29 @@ static bool uses_lua(const struct command *c)
 }
 
 /* What holds whichever way it comes. */
-static bool may_ask(const struct gate *g, const struct command *c, const struct cmd_args *a,
+static bool check_common(const struct admission *g, const struct command *c, const struct cmd_args *a,
                     struct reply *out)
 {
-    if (!c || (c->flags & CMD_INTERNAL && g->way != GATE_PEER))
+    if (!c || (c->flags & CMD_INTERNAL && g->source != ADMISSION_PEER))
         return command_unknown(a, out), false;
     if (!command_check_arity(c, a, out)) return false;
-    if (g->stranger && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
+    if (g->unauthenticated && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
     if (g->scripting_disabled && uses_lua(c)) return REFUSE(SCRIPT_DISABLED);
-    if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_JOINED | CMD_ADMIN)))
+    if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_NEEDS_CLUSTER | CMD_ADMIN)))
         return REFUSE(TEXT_NOT_JOINED);
-    if (g->listens && !(c->flags & CMD_LISTENING))
+    if (g->subscribed && !(c->flags & CMD_SUBSCRIBED_OK))
         return REFUSE("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
                       "QUIT / RESET are allowed in this context",
                       c->name);
-    if (c->level > g->level)
+    if (c->cluster_version > g->cluster_version)
         return REFUSE("ERR '%s' is there once all nodes are upgraded: it needs level %u, and the "
                       "cluster is at %u (INFO server)",
-                      c->name, c->level, g->level);
-    if (!g->user || user_passes(g->user, c, a, g->db)) return true;
-    if (!g->level && !(c->flags & CMD_NOAUTH))
+                      c->name, c->cluster_version, g->cluster_version);
+    if (!g->user || user_cache_allows(g->user, c, a, g->db)) return true;
+    if (!g->cluster_version && !(c->flags & CMD_NOAUTH))
         return REFUSE("NOPERM a user with limited rights is served once all nodes are upgraded: "
                       "older ones would not heed them");
-    return has_rights(g, c, a, out);
+    return check_acl(g, c, a, out);
 }
 
 /* What the node answers itself it must answer at once: a reply that comes later would stand beside
@@ -66,7 +66,7 @@ static bool may_ask(const struct gate *g, const struct command *c, const struct 
 static bool may_queue(const struct command *c, struct reply *out)
 {
     bool local = c->flags & CMD_LOCAL;
-    if (local ? !(c->flags & CMD_NOMULTI) : multi_takes(c)) return true;
+    if (local ? !(c->flags & CMD_NOMULTI) : multi_accepts(c)) return true;
     if (local || c->flags & CMD_SYSTEM)
         return REFUSE("ERR Command not allowed inside a transaction");
     return REFUSE("ERR '%s' has no key: it is not allowed inside a transaction in this version",
@@ -74,17 +74,17 @@ static bool may_queue(const struct command *c, struct reply *out)
 }
 
 /* Not between BEGIN and COMMIT: all writers would wait for a client. */
-static bool may_walk(const struct gate *g, const struct command *c)
+static bool may_scan_keyspace(const struct admission *g, const struct command *c)
 {
-    return walk_takes(c) && g->level >= TXN_WIDE_LEVEL;
+    return scan_txn_accepts(c) && g->cluster_version >= TXN_WIDE_CLUSTER_VERSION;
 }
 
-static bool may_go(const struct gate *g, const struct command *c, const struct command *inner,
+static bool check_source(const struct admission *g, const struct command *c, const struct command *inner,
                    struct reply *out)
 {
-    switch (g->way) {
-    case GATE_MULTI: return inner->kind == CMD_IS_EXEC || may_walk(g, c) || may_queue(c, out);
-    case GATE_BEGIN:
+    switch (g->source) {
+    case ADMISSION_MULTI: return inner->kind == CMD_IS_EXEC || may_scan_keyspace(g, c) || may_queue(c, out);
+    case ADMISSION_BEGIN:
         if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
             return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);
         if (c->flags & CMD_LOCAL) return true;
@@ -92,22 +92,22 @@ static bool may_go(const struct gate *g, const struct command *c, const struct c
         if (g->read_only && c->flags & CMD_WRITE)
             return REFUSE("ERR '%s' writes, and the transaction was begun READ ONLY", c->name);
         return true;
-    case GATE_PEER:
+    case ADMISSION_PEER:
         return c->fn || c->kind == CMD_IS_WAIT || REFUSE("ERR '%s' is not for a group", c->name);
     default: return true;
     }
 }
 
 /* In the words that Redis has for scripts. */
-static bool may_call(const struct gate *g, const struct command *c, const struct cmd_args *a,
+static bool check_script_call(const struct admission *g, const struct command *c, const struct cmd_args *a,
                      struct reply *out)
 {
     if (!c || c->flags & CMD_INTERNAL)
         return REFUSE("ERR Unknown Redis command called from script");
     if (!command_arity_fits(c, a))
         return REFUSE("ERR Wrong number of args calling Redis command from script");
-    if (!(c->flags & CMD_SCRIPTED) && !may_walk(g, c) &&
-        (!multi_takes(c) || c->flags & CMD_NOSCRIPT))
+    if (!(c->flags & CMD_SCRIPT_OK) && !may_scan_keyspace(g, c) &&
+        (!multi_accepts(c) || c->flags & CMD_NOSCRIPT))
         return REFUSE("ERR This Redis command is not allowed from script");
     if (g->read_only && c->flags & (CMD_WRITE | CMD_PUBLISH))
         return REFUSE("ERR Write commands are not allowed from read-only scripts.");
@@ -116,20 +116,20 @@ static bool may_call(const struct gate *g, const struct command *c, const struct
 
 static bool may_trace(const struct command *c, struct reply *out)
 {
-    if (c->kind == CMD_IS_EXEC || (multi_takes(c) && c->first)) return true;
+    if (c->kind == CMD_IS_EXEC || (multi_accepts(c) && c->first)) return true;
     return REFUSE(
         "ERR TRACE follows one command on keys; this one has none, or concerns all groups");
 }
 
-static bool may_have_token(const struct gate *g, struct bytes token, const struct command *c,
+static bool may_have_token(const struct admission *g, struct bytes token, const struct command *c,
                            const struct cmd_args *a, struct reply *out)
 {
-    if (token.size == 0 || token.size > ONCE_TOKEN_MAX)
-        return REFUSE("ERR a token has 1 to %u bytes", ONCE_TOKEN_MAX);
+    if (token.size == 0 || token.size > IDEMPOTENCY_TOKEN_MAX)
+        return REFUSE("ERR a token has 1 to %u bytes", IDEMPOTENCY_TOKEN_MAX);
     if (c->kind == CMD_IS_EXEC || c->kind == CMD_IS_COMMIT) return true;
-    if (g->way == GATE_MULTI)
+    if (g->source == ADMISSION_MULTI)
         return REFUSE("ERR inside MULTI only EXEC has a token: IDEMPOTENT token EXEC");
-    if (!multi_takes(c) || !c->first)
+    if (!multi_accepts(c) || !c->first)
         return REFUSE("ERR IDEMPOTENT is for EXEC, COMMIT and commands on keys, not for '%s'",
                       c->name);
     if (c->flags & CMD_SCRIPT && bytes_equal(a->v[2], BYTES("0")))
@@ -137,15 +137,15 @@ static bool may_have_token(const struct gate *g, struct bytes token, const struc
     return true;
 }
 
-bool gate_admits(const struct gate *g, const struct command *c, const struct cmd_args *a,
+bool admission_check(const struct admission *g, const struct command *c, const struct cmd_args *a,
                  struct reply *out)
 {
     struct cmd_args rest;
-    if (g->way == GATE_SCRIPT && !may_call(g, c, a, out)) return false;
-    if (!may_ask(g, c, a, out)) return false;
-    const struct command *inner = gate_inner(c, a, &rest);
-    if (rest.v == a->v) return may_go(g, c, c, out);
-    if (!may_ask(g, inner, &rest, out) || !may_go(g, c, inner, out)) return false;
+    if (g->source == ADMISSION_SCRIPT && !check_script_call(g, c, a, out)) return false;
+    if (!check_common(g, c, a, out)) return false;
+    const struct command *inner = command_unwrap(c, a, &rest);
+    if (rest.v == a->v) return check_source(g, c, c, out);
+    if (!check_common(g, inner, &rest, out) || !check_source(g, c, inner, out)) return false;
     return c->kind == CMD_IS_TRACE ? may_trace(inner, out)
                                    : may_have_token(g, a->v[1], inner, &rest, out);
 }

@@ -7,14 +7,14 @@
 
 #include "redis/command/command.h"
 
-enum gate_way { GATE_CLIENT, GATE_MULTI, GATE_BEGIN, GATE_SCRIPT, GATE_PEER };
+enum admission_source { ADMISSION_CLIENT, ADMISSION_MULTI, ADMISSION_BEGIN, ADMISSION_SCRIPT, ADMISSION_PEER };
 
-struct gate {
-    enum gate_way way;
+struct admission {
+    enum admission_source source;
     bool read_only;          /* BEGIN READ ONLY, EVAL_RO */
-    uint8_t level;           /* of the cluster */
-    bool stranger;           /* has not given the password */
-    bool listens;            /* has subscribed, and speaks RESP2 */
+    uint8_t cluster_version;           /* of the cluster */
+    bool unauthenticated;           /* has not given the password */
+    bool subscribed;            /* has subscribed, and speaks RESP2 */
     bool unjoined;           /* the node knows no groups yet, and no users */
     const struct user *user; /* NULL: may do anything */
     uint8_t db;
@@ -24,12 +24,12 @@ struct gate {
 #define TEXT_NOT_JOINED "CLUSTERDOWN this node has not joined its cluster yet; see its log"
 
 /* `c` is what command_find gave for `a`, NULL too. False: `out` has the error. */
-bool gate_admits(const struct gate *g, const struct command *c, const struct cmd_args *a,
+bool admission_check(const struct admission *g, const struct command *c, const struct cmd_args *a,
                  struct reply *out);
 
 /* The command behind TRACE, or IDEMPOTENT and its token (NULL: there is no such); any other is its
  * own. `inner` becomes a slice of `a`. */
-static inline const struct command *gate_inner(const struct command *c, const struct cmd_args *a,
+static inline const struct command *command_unwrap(const struct command *c, const struct cmd_args *a,
                                                struct cmd_args *inner)
 {
     uint32_t skip = !c ? 0 : c->kind == CMD_IS_TRACE ? 1 : c->kind == CMD_IS_IDEMPOTENT ? 2 : 0;

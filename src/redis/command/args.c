@@ -12,7 +12,7 @@ bool args_parse_range(const struct bytes start_stop[2], struct args_range *r, st
     return false;
 }
 
-void args_cut_range(struct args_range *r, uint64_t size)
+void args_clamp_range(struct args_range *r, uint64_t size)
 {
     int64_t n = (int64_t)size, start = r->start, stop = r->stop;
     if (start < 0) start = start + n < 0 ? 0 : start + n;
@@ -49,7 +49,7 @@ bool args_check_timeout(struct bytes seconds, struct reply *out)
     return false;
 }
 
-bool args_parse_mpop(const struct cmd_args *a, uint32_t at, const char *const words[2],
+bool args_parse_mpop(const struct cmd_args *a, uint32_t at, const char *const keywords[2],
                      struct args_mpop *m, struct reply *out)
 {
     int64_t keys, count = 1;
@@ -58,8 +58,8 @@ bool args_parse_mpop(const struct cmd_args *a, uint32_t at, const char *const wo
         return reply_error(out, "ERR numkeys should be greater than 0"), false;
     if (keys > a->count - at - 2) return reply_error(out, ERR_SYNTAX), false;
     uint32_t word = at + 1 + (uint32_t)keys;
-    m->second = bytes_equal_nocase(a->v[word], words[1]);
-    if (!m->second && !bytes_equal_nocase(a->v[word], words[0]))
+    m->second = bytes_equal_nocase(a->v[word], keywords[1]);
+    if (!m->second && !bytes_equal_nocase(a->v[word], keywords[0]))
         return reply_error(out, ERR_SYNTAX), false;
     for (uint32_t i = word + 1; i < a->count; i += 2) {
         if (counted || i + 1 == a->count || !bytes_equal_nocase(a->v[i], "count"))

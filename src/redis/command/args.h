@@ -10,7 +10,7 @@ struct args_range {
     uint64_t from, count; /* args_cut_range: what of it is there */
 };
 bool args_parse_range(const struct bytes start_stop[2], struct args_range *r, struct reply *out);
-void args_cut_range(struct args_range *r, uint64_t size);
+void args_clamp_range(struct args_range *r, uint64_t size);
 
 /* How many random items: different ones, or -count that may repeat. Then the reply is as long as
  * the client says, so both have limits. False: answered. */
@@ -30,7 +30,7 @@ struct args_mpop {
     bool second; /* of the two words, which are in lower case */
     uint64_t count;
 };
-bool args_parse_mpop(const struct cmd_args *a, uint32_t at, const char *const words[2],
+bool args_parse_mpop(const struct cmd_args *a, uint32_t at, const char *const keywords[2],
                      struct args_mpop *m, struct reply *out);
 
 #endif

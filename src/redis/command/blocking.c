@@ -14,10 +14,10 @@ static bool seconds_to_ms(struct bytes text, uint64_t *ms)
     return true;
 }
 
-bool await_time(const struct command *c, const struct cmd_args *a, uint64_t *ms)
+bool blocking_timeout(const struct command *c, const struct cmd_args *a, uint64_t *ms)
 {
     struct stream_read_shape s;
-    if (!c->awaits) return false;
+    if (!c->blocks_on) return false;
     if (c->timeout)
         return seconds_to_ms(a->v[c->timeout < 0 ? (int64_t)a->count + c->timeout : c->timeout],
                              ms);
@@ -26,17 +26,17 @@ bool await_time(const struct command *c, const struct cmd_args *a, uint64_t *ms)
     return true;
 }
 
-bool await_news(const struct cmd_args *a)
+bool blocking_reads_only_new(const struct cmd_args *a)
 {
     struct stream_read_shape s;
-    bool news = stream_read_shape(a, &s);
-    for (uint32_t i = 0; news && i < s.streams; i++)
-        news = bytes_equal(a->v[s.first + s.streams + i], BYTES(">"));
-    return news;
+    bool only_new = stream_read_shape(a, &s);
+    for (uint32_t i = 0; only_new && i < s.streams; i++)
+        only_new = bytes_equal(a->v[s.first + s.streams + i], BYTES(">"));
+    return only_new;
 }
 
 struct visit {
-    await_each *each;
+    blocking_each *each;
     void *ctx;
     uint8_t kind;
     uint32_t left; /* keys */
@@ -47,13 +47,13 @@ static void visit_key(void *ctx, struct bytes key)
     struct visit *v = ctx;
     if (!v->left) return;
     v->left--;
-    v->each(v->ctx, &(struct await_item){.key = key, .kind = v->kind});
+    v->each(v->ctx, &(struct blocking_item){.key = key, .kind = v->kind});
 }
 
-void await_items(const struct command *c, const struct cmd_args *a, await_each *each, void *ctx)
+void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each, void *ctx)
 {
     /* A source and a destination: for the source. */
-    struct visit v = {each, ctx, (uint8_t)c->awaits, c->last == 2 ? 1 : UINT32_MAX};
+    struct visit v = {each, ctx, (uint8_t)c->blocks_on, c->last == 2 ? 1 : UINT32_MAX};
     struct stream_read_shape s;
     if (c->timeout) {
         (void)command_keys(c, a, visit_key, &v);
@@ -62,14 +62,14 @@ void await_items(const struct command *c, const struct cmd_args *a, await_each *
     if (!stream_read_shape(a, &s)) return;
     for (uint32_t i = 0; i < s.streams; i++) {
         uint32_t at = s.first + s.streams + i;
-        each(ctx, &(struct await_item){.key = a->v[s.first + i],
+        each(ctx, &(struct blocking_item){.key = a->v[s.first + i],
                                        .kind = v.kind,
-                                       .what = v.kind == 'g' ? s.group : a->v[at],
-                                       .at = at});
+                                       .arg = v.kind == 'g' ? s.group : a->v[at],
+                                       .arg_index = at});
     }
 }
 
-bool await_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
+bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
                   struct bytes *v, struct cmd_args *out)
 {
     uint32_t n = 0, rest = a->count - 1;
@@ -89,46 +89,46 @@ bool await_narrow(const struct command *c, const struct cmd_args *a, struct byte
 
 /* ---- at the leader ---- */
 
-void await_asked(const struct cmd_args *a, await_each *each, void *ctx)
+void blocking_await_items(const struct cmd_args *a, blocking_each *each, void *ctx)
 {
     for (uint32_t i = 3; i + 2 < a->count; i += 3)
         if (a->v[i + 1].size == 1)
-            each(ctx, &(struct await_item){
-                          .key = a->v[i], .kind = a->v[i + 1].data[0], .what = a->v[i + 2]});
+            each(ctx, &(struct blocking_item){
+                          .key = a->v[i], .kind = a->v[i + 1].data[0], .arg = a->v[i + 2]});
 }
 
-struct look {
+struct readiness {
     struct view *view;
     bool ready;
     struct bytes key; /* the first that is */
     struct buf ids;   /* of streams that were asked for their last */
 };
 
-static void note_ready(struct look *l, struct bytes key, bool ready)
+static void note_ready(struct readiness *l, struct bytes key, bool ready)
 {
     if (ready && !l->ready) l->key = key;
     l->ready |= ready;
 }
 
-static bool has_more(struct stream *s, const struct await_item *item)
+static bool has_more(struct stream *s, const struct blocking_item *item)
 {
     struct stream_group g;
     struct stream_id after;
     if (item->kind == 's') {
-        if (!stream_id_parse(item->what, 0, &after, NULL)) return true;
+        if (!stream_id_parse(item->arg, 0, &after, NULL)) return true;
     } else {
-        if (!stream_group_find(s, item->what, &g)) return true;
+        if (!stream_group_find(s, item->arg, &g)) return true;
         after = g.last;
     }
-    return stream_id_up(&after) && stream_between(s, after, STREAM_ID_MAX).count > 0;
+    return stream_id_increment(&after) && stream_between(s, after, STREAM_ID_MAX).count > 0;
 }
 
-static void look_stream(struct look *l, const struct await_item *item)
+static void check_stream(struct readiness *l, const struct blocking_item *item)
 {
     struct buf text = {0};
     struct stream s;
     if (!stream_get(l->view, item->key, &s, &(struct reply){&text, 2})) return;
-    if (item->kind == 's' && bytes_equal(item->what, BYTES("$"))) {
+    if (item->kind == 's' && bytes_equal(item->arg, BYTES("$"))) {
         buf_printf(&text, "%llu-%llu", (unsigned long long)s.last.ms,
                    (unsigned long long)s.last.seq);
         buf_blob(&l->ids, buf_bytes(&text));
@@ -139,12 +139,12 @@ static void look_stream(struct look *l, const struct await_item *item)
     buf_deinit(&text);
 }
 
-static void look(void *ctx, const struct await_item *asked)
+static void check_item(void *ctx, const struct blocking_item *requested)
 {
     static const uint8_t types[] = {
         ['l'] = OBJECT_LIST, ['z'] = OBJECT_ZSET, ['s'] = OBJECT_STREAM, ['g'] = OBJECT_STREAM};
-    struct look *l = ctx;
-    struct await_item item = *asked;
+    struct readiness *l = ctx;
+    struct blocking_item item = *requested;
     struct object o;
     bool first = item.kind < 'a';
     if (first) item.kind += 'a' - 'A';
@@ -152,16 +152,16 @@ static void look(void *ctx, const struct await_item *asked)
     if (l->view->missed || object_get(l->view, item.key, &o) == OBJECT_MISSED) return;
     bool none = o.type == OBJECT_NONE, fits = o.type == types[item.kind];
     if (types[item.kind] == OBJECT_STREAM && (fits || (none && item.kind == 's')))
-        look_stream(l, &item);
+        check_stream(l, &item);
     else /* a consumer is told that its group is gone */
         note_ready(l, item.key, fits || item.kind == 'g' || (first && !none));
 }
 
-void await_run(struct view *v, const struct cmd_args *a, struct reply *out)
+void blocking_cmd_await(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct look l = {.view = v};
+    struct readiness l = {.view = v};
     struct reader waited = reader_of(a->v[2]);
-    await_asked(a, look, &l);
+    blocking_await_items(a, check_item, &l);
     if (l.ids.size) {
         reply_array(out, 1);
         reply_bulk(out, buf_bytes(&l.ids));
@@ -171,28 +171,28 @@ void await_run(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_nil(out);
     } else if (!v->missed) {
         v->missed = true;
-        v->refused = VIEW_WAITS;
+        v->refused = VIEW_BLOCKS;
     }
     buf_deinit(&l.ids);
 }
 
-void await_pass(struct view *v, const struct cmd_args *a, struct reply *out)
+void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     (void)v, (void)a;
     reply_ok(out);
 }
 
-#define ASKED(name, arity, first, last, step, fn, summary, syntax, ...)                            \
+#define INTERNAL_ROW(name, arity, first, last, step, fn, summary, syntax, ...)                            \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, first, last, step,       \
-            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(log N) for every key", summary,        \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(log N) for every key", summary,        \
             syntax, __VA_ARGS__                                                                    \
     }
 
 const struct command await_commands[] = {
-    ASKED("await", -6, 3, -3, 3, await_run, "Is there something for who waits?",
+    INTERNAL_ROW("await", -6, 3, -3, 3, blocking_cmd_await, "Is there something for who waits?",
           "waited key kind what [key kind what ...]"),
-    ASKED("pass", -3, 2, -1, 1, await_pass, "Let the next one who waits have it", "key [key ...]",
+    INTERNAL_ROW("pass", -3, 2, -1, 1, blocking_cmd_pass, "Let the next one who waits have it", "key [key ...]",
           .kind = CMD_IS_PASS),
 };
 const size_t await_command_count = sizeof await_commands / sizeof *await_commands;

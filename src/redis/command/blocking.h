@@ -20,21 +20,21 @@
 
 /* May it wait, and for how long (0: for ever)? Of arguments that do not fit it says no: the command
  * tells what is wrong with them. */
-bool await_time(const struct command *c, const struct cmd_args *a, uint64_t *ms);
+bool blocking_timeout(const struct command *c, const struct cmd_args *a, uint64_t *ms);
 
-struct await_item {
+struct blocking_item {
     struct bytes key;
     uint8_t kind;
-    struct bytes what;
-    uint32_t at; /* the argument that `what` is, of 's' */
+    struct bytes arg;
+    uint32_t arg_index; /* the argument that `what` is, of 's' */
 };
 /* Visits what it waits for. */
-typedef void await_each(void *ctx, const struct await_item *item);
-void await_items(const struct command *c, const struct cmd_args *a, await_each *each, void *ctx);
+typedef void blocking_each(void *ctx, const struct blocking_item *item);
+void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each, void *ctx);
 
 /* The same command for but this key of those that it may take something of: its arguments in `v`,
  * which has room for as many as a has. False: it is not for lists or sorted sets alone. */
-bool await_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
+bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
                   struct bytes *v, struct cmd_args *out);
 
 /* What stands where in XREAD and XREADGROUP (stream_read.c). False: their arguments do not fit. */
@@ -45,22 +45,22 @@ struct stream_read_shape {
 };
 bool stream_read_shape(const struct cmd_args *a, struct stream_read_shape *s);
 /* Does XREADGROUP ask for nothing but what is new to the group? */
-bool await_news(const struct cmd_args *a);
+bool blocking_reads_only_new(const struct cmd_args *a);
 
 /* The items that SYNOD AWAIT has. */
-void await_asked(const struct cmd_args *a, await_each *each, void *ctx);
+void blocking_await_items(const struct cmd_args *a, blocking_each *each, void *ctx);
 
-void await_run(struct view *v, const struct cmd_args *a, struct reply *out);
-void await_pass(struct view *v, const struct cmd_args *a, struct reply *out);
+void blocking_cmd_await(struct view *v, const struct cmd_args *a, struct reply *out);
+void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *out);
 /* The answer that something is there. It promises nothing: what is taken then is taken behind all
  * that this one saw, so it need not wait until that is chosen. */
-static inline bool await_is_word(const struct command *c, struct bytes reply)
+static inline bool blocking_is_wakeup(const struct command *c, struct bytes reply)
 {
-    return c->fn == await_run && reply.size > 1 && reply.data[0] == '$' && reply.data[1] != '-';
+    return c->fn == blocking_cmd_await && reply.size > 1 && reply.data[0] == '$' && reply.data[1] != '-';
 }
-static inline bool await_is(const struct command *c)
+static inline bool blocking_is_internal(const struct command *c)
 {
-    return c->fn == await_run || c->fn == await_pass;
+    return c->fn == blocking_cmd_await || c->fn == blocking_cmd_pass;
 }
 
 #endif

@@ -18,7 +18,7 @@ static bool visible(const struct command *c, const char *parent)
 static size_t each_below(const char *parent, command_each *each, void *ctx)
 {
     size_t count = 0;
-    for (size_t t = 0; t < COMMAND_ROWS; t++) {
+    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++) {
         const struct command *row = command_table[t].row, *end = row + *command_table[t].count;
         for (; row < end; row++) {
             if (!visible(row, parent)) continue;
@@ -65,9 +65,9 @@ static void reply_names(const struct names *n, struct reply *out)
     for (size_t i = 0; i < n->count; i++) reply_simple(out, n->name[i]);
 }
 
-static bool moves_keys(const struct command *c)
+static bool has_movable_keys(const struct command *c)
 {
-    return c->keys || c->flags & (CMD_NUMKEYS | CMD_ROAMS);
+    return c->keys || c->flags & (CMD_NUMKEYS | CMD_UNDECLARED_KEYS);
 }
 
 static struct names flag_names(const struct command *c)
@@ -79,20 +79,20 @@ static struct names flag_names(const struct command *c)
     name_if(&n, c->flags & CMD_ADMIN, "admin");
     name_if(&n, strcmp(c->group, "pubsub") == 0, "pubsub");
     name_if(&n, c->flags & CMD_NOSCRIPT, "noscript");
-    name_if(&n, c->awaits, "blocking");
+    name_if(&n, c->blocks_on, "blocking");
     name_if(&n, c->flags & CMD_LOADING, "loading");
     name_if(&n, c->flags & CMD_FAST, "fast");
     name_if(&n, c->flags & CMD_NOAUTH, "no_auth");
-    name_if(&n, moves_keys(c), "movablekeys");
+    name_if(&n, has_movable_keys(c), "movablekeys");
     return n;
 }
 
 static struct names category_names(const struct command *c)
 {
     struct names n = {0};
-    uint32_t in = needs_categories(c);
-    for (unsigned i = 2; i < NEEDS_CATEGORIES + 2; i++) /* @slow comes last */
-        name_if(&n, in >> i % NEEDS_CATEGORIES & 1, needs_category_name(i % NEEDS_CATEGORIES));
+    uint32_t in = acl_command_categories(c);
+    for (unsigned i = 2; i < ACL_CATEGORY_COUNT + 2; i++) /* @slow comes last */
+        name_if(&n, in >> i % ACL_CATEGORY_COUNT & 1, acl_category_name(i % ACL_CATEGORY_COUNT));
     return n;
 }
 
@@ -154,9 +154,9 @@ static void reply_info(void *ctx, const struct command *c)
     reply_bulk_str(out, name);
     reply_i64(out, c->arity);
     reply_names(&flags, out);
-    reply_i64(out, moves_keys(c) ? 0 : c->first);
-    reply_i64(out, moves_keys(c) ? 0 : c->last);
-    reply_i64(out, moves_keys(c) ? 0 : c->step);
+    reply_i64(out, has_movable_keys(c) ? 0 : c->first);
+    reply_i64(out, has_movable_keys(c) ? 0 : c->last);
+    reply_i64(out, has_movable_keys(c) ? 0 : c->step);
     reply_names(&categories, out);
     reply_array(out, 0); /* tips */
     reply_array(out, c->first > 0);
@@ -172,7 +172,7 @@ static void reply_info(void *ctx, const struct command *c)
 static bool refuse_if_too_large(struct reply *out, size_t start)
 {
     if (out->out->size - start <= DESCRIPTIONS_MAX) return false;
-    buf_take_back(out->out, start);
+    buf_truncate(out->out, start);
     reply_errorf(out, "ERR the reply would be larger than %u MiB; name each command only once",
                  DESCRIPTIONS_MAX >> 20);
     return true;
@@ -299,23 +299,23 @@ static void keys_each(void *ctx, struct bytes key)
 
 static void command_getkeys(const struct cmd_args *a, struct reply *out, bool flags)
 {
-    struct cmd_args asked = {a->v + 2, a->count - 2};
-    const struct command *c = command_find(&asked, NULL);
+    struct cmd_args inner = {a->v + 2, a->count - 2};
+    const struct command *c = command_find(&inner, NULL);
     struct keys k = {NULL, c, flags, 0};
 
     if (!c) {
         reply_error(out, "ERR Invalid command specified");
     } else if (c->first == 0) {
         reply_error(out, "ERR The command has no key arguments");
-    } else if (c->arity > 0 ? asked.count != (uint32_t)c->arity
-                            : asked.count < (uint32_t)-c->arity) {
+    } else if (c->arity > 0 ? inner.count != (uint32_t)c->arity
+                            : inner.count < (uint32_t)-c->arity) {
         reply_error(out, "ERR Invalid number of arguments specified for command");
-    } else if (!command_keys(c, &asked, keys_each, &k)) {
+    } else if (!command_keys(c, &inner, keys_each, &k)) {
         reply_error(out, "ERR Invalid arguments specified for command");
     } else {
         reply_array(out, k.count);
         k.out = out;
-        (void)command_keys(c, &asked, keys_each, &k);
+        (void)command_keys(c, &inner, keys_each, &k);
     }
 }
 

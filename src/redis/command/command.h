@@ -34,22 +34,22 @@ enum cmd_flag {
     CMD_GROUP = 1 << 12,     /* for the group that it is sent to, whatever its slots are */
     CMD_SCRIPT = 1 << 13,    /* runs a script: CMD_NUMKEYS, but there may be none, and it may come
                                 to others */
-    CMD_WALK = 1 << 14,      /* reads keys that it does not name: KEYS, SCAN, DBSIZE ... */
+    CMD_SCANS_KEYSPACE = 1 << 14,      /* reads keys that it does not name: KEYS, SCAN, DBSIZE ... */
     CMD_STORES = 1 << 15,    /* an argument becomes a key's string, as it is */
-    CMD_ROAMS = 1 << 16,     /* may come to keys that it does not name (view_touch), as scripts */
+    CMD_UNDECLARED_KEYS = 1 << 16,     /* may come to keys that it does not name (view_touch), as scripts */
     CMD_SECRET = 1 << 17,    /* passwords may be among its arguments: SLOWLOG leaves them out */
     CMD_UNQUEUED = 1 << 18,  /* done at once, between MULTI and EXEC too */
     CMD_NOMULTI = 1 << 19,   /* a local one whose reply comes later, or changes how replies look */
     CMD_NOBEGIN = 1 << 20,   /* a local one that has no place between BEGIN and COMMIT */
-    CMD_JOINED = 1 << 21,    /* a local one that asks groups: not before the node has a cluster */
+    CMD_NEEDS_CLUSTER = 1 << 21,    /* a local one that asks groups: not before the node has a cluster */
     CMD_NOPAUSE = 1 << 22,   /* CLIENT PAUSE does not hold it back */
     CMD_LIBRARY = 1 << 23,   /* about libraries of functions */
     CMD_NOAUTH = 1 << 24,    /* for who has not given the password yet */
-    CMD_SCRIPTED = 1 << 25,  /* a local one that scripts may call all the same */
+    CMD_SCRIPT_OK = 1 << 25,  /* a local one that scripts may call all the same */
     CMD_PUBLISH = 1 << 26,   /* has no keys, and leaves a notice in any view (redis/command/message.h) */
-    CMD_LISTENING = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
+    CMD_SUBSCRIBED_OK = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
     CMD_PAUSED = 1 << 28,    /* only reads, but writes in Redis: CLIENT PAUSE WRITE holds it back */
-    CMD_BULKY = 1 << 29,     /* local or system, and its reply is large: the memory budget holds */
+    CMD_LARGE_REPLY = 1 << 29,     /* local or system, and its reply is large: the memory budget holds */
     CMD_FENCE = 1 << 30, /* a local one that begins once all before it of its client is answered */
 };
 
@@ -73,7 +73,7 @@ enum cmd_kind {
     CMD_IS_ECHO, /* or PING. These are CMD_SCRIPTED */
     CMD_IS_TIME,
     CMD_IS_SELECT,
-    CMD_IS_SAMPLE,
+    CMD_IS_DEBUG_PROTOCOL,
     /* of nodes */
     CMD_IS_BATCH, /* what stood between MULTI and EXEC (redis/command/multi.h) */
     CMD_IS_ONCE,  /* redis/command/idempotency.h */
@@ -88,22 +88,22 @@ enum cmd_kind {
 
 /* Commands without keys that concern all groups: run once in each, at its leader, and the replies
  * are combined. */
-enum cmd_spread {
-    CMD_SPREAD_NONE,
-    CMD_SPREAD_SUM,    /* integers are added: DBSIZE */
-    CMD_SPREAD_CONCAT, /* arrays are joined: KEYS */
-    CMD_SPREAD_OK,     /* OK if all are: FLUSHALL */
-    CMD_SPREAD_ANY,    /* groups are asked one after another from a random one until one answers not
+enum cmd_fanout {
+    CMD_FANOUT_NONE,
+    CMD_FANOUT_SUM,    /* integers are added: DBSIZE */
+    CMD_FANOUT_CONCAT, /* arrays are joined: KEYS */
+    CMD_FANOUT_OK,     /* OK if all are: FLUSHALL */
+    CMD_FANOUT_ANY,    /* groups are asked one after another from a random one until one answers not
                           nil: RANDOMKEY */
-    CMD_SPREAD_CURSOR, /* SCAN: from the group of the cursor's slot on, until COUNT keys were looked
+    CMD_FANOUT_CURSOR, /* SCAN: from the group of the cursor's slot on, until COUNT keys were looked
                           at */
-    CMD_SPREAD_DELETE, /* DELMATCH: page by page of a SCAN, and what each has found is deleted */
-    CMD_SPREAD_FLUSH,  /* FLUSHDB: as FLUSHALL where groups have database 0 alone, else as DELMATCH
+    CMD_FANOUT_DELETE, /* DELMATCH: page by page of a SCAN, and what each has found is deleted */
+    CMD_FANOUT_FLUSH,  /* FLUSHDB: as FLUSHALL where groups have database 0 alone, else as DELMATCH
                         */
 };
 
 /* Visits the keys of a request; false: its arguments do not fit. */
-typedef bool command_finder(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
+typedef bool command_key_finder(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
                             void *ctx);
 
 struct command {
@@ -112,20 +112,20 @@ struct command {
     int8_t arity;       /* as Redis: the count, or minus the least count */
     uint32_t flags;     /* enum cmd_flag */
     int8_t first, last, step; /* key positions as Redis; 0: none */
-    uint8_t spread;           /* enum cmd_spread */
+    uint8_t fanout;           /* enum cmd_spread */
     cmd_fn *fn;
     const char *group; /* as COMMAND DOCS has it: "string", "list", "generic", ... */
     const char *since; /* version of Redis (or "synod 0.1") that brought it */
     const char *complexity;
     const char *summary;
     const char *syntax; /* arguments in the notation of Redis's documentation, for HELP and docs */
-    command_finder *keys; /* finds the keys where positions cannot say it (`first` is not 0 then) */
+    command_key_finder *keys; /* finds the keys where positions cannot say it (`first` is not 0 then) */
     /* Where there is nothing for it yet it answers nil, and its client waits for more: for a list
      * 'l', a sorted set 'z', a stream 's', what is new to a consumer group 'g' (redis/command/blocking.h). */
-    char awaits;
+    char blocks_on;
     int8_t timeout; /* the argument that says for how many seconds, or from the end; 0: BLOCK ms */
     uint8_t kind;   /* enum cmd_kind */
-    uint8_t level;  /* of the cluster, from which on all nodes know it (ring/ring.h) */
+    uint8_t cluster_version;  /* of the cluster, from which on all nodes know it (ring/ring.h) */
 };
 
 /* All rows, one array a type (redis/command/tables.h). */
@@ -133,8 +133,8 @@ struct command_rows {
     const struct command *row;
     const size_t *count;
 };
-#define COMMAND_ROWS 26
-extern const struct command_rows command_table[COMMAND_ROWS];
+#define COMMAND_TABLE_COUNT 26
+extern const struct command_rows command_table[COMMAND_TABLE_COUNT];
 
 /* Looks a command up by name (any case), and by its subcommand where it is a container. NULL:
  * unknown; *container (may be NULL) then tells whether the first word is a known container with an

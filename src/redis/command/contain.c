@@ -29,7 +29,7 @@ static void invoke_contained(struct invocation *i)
     i->out->out->size = reply_size;
     v->refused = VIEW_INTERNAL_ERROR; /* also over an earlier refusal, which would be retried */
     v->missed = true;
-    v->untouched = false;
+    v->touch_denied = false;
     v->containment->failures++;
     v->containment->report(v->containment->ctx, i->command, &failure);
 }

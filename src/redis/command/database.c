@@ -9,7 +9,7 @@ bool database_parse(struct bytes text, uint8_t count, uint8_t *db, struct reply 
     return true;
 }
 
-int64_t database_named(const struct cmd_args *select)
+int64_t database_of_select(const struct cmd_args *select)
 {
     int64_t n;
     return bytes_to_i64(select->v[1], &n) ? n : -1;

@@ -10,13 +10,13 @@
 
 #include "redis/command/command.h"
 
-#define DATABASE_LEVEL 1  /* of the cluster, below which there is database 0 alone */
+#define DATABASE_CLUSTER_VERSION 1  /* of the cluster, below which there is database 0 alone */
 #define DATABASE_COUNT 16 /* unless a node is told otherwise */
 
 /* Reads the number of one of `count` databases. False: `out` has the error, *db is unchanged. */
 bool database_parse(struct bytes text, uint8_t count, uint8_t *db, struct reply *out);
 /* What a SELECT names, whether there is such a one or not; -1: no number. */
-int64_t database_named(const struct cmd_args *select);
+int64_t database_of_select(const struct cmd_args *select);
 /* Are these the arguments of a FLUSHDB or FLUSHALL? False: `out` has the error. */
 bool database_flush_parse(const struct cmd_args *a, struct reply *out);
 

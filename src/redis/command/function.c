@@ -12,7 +12,7 @@ bool script_library_get(struct bytes row, struct script_library *l)
 {
     struct reader r = reader_of(row);
     l->code = reader_blob(&r);
-    l->functions = reader_take(&r, reader_left(&r));
+    l->functions = reader_take(&r, reader_remaining(&r));
     return !r.bad;
 }
 
@@ -51,7 +51,7 @@ enum policy { APPEND, REPLACE, FLUSH };
 
 /* The state of a FUNCTION LOAD or RESTORE. The new libraries are collected first, and then checked
  * against each other and against the stored ones in one pass. */
-struct adding {
+struct library_load {
     struct view *v;
     enum policy policy;
     struct buf error;
@@ -101,7 +101,7 @@ static const struct name_entry *names_find(const struct buf *names, struct bytes
     return bsearch(&key, names->data, names->size / sizeof key, sizeof key, compare);
 }
 
-static void put_exists(struct adding *a, struct bytes name)
+static void put_exists(struct library_load *a, struct bytes name)
 {
     buf_printf(&a->error,
                a->restores ? "ERR Library %.*s already exists"
@@ -109,7 +109,7 @@ static void put_exists(struct adding *a, struct bytes name)
                (int)name.size, (const char *)name.data);
 }
 
-static void put_function_exists(struct adding *a, struct bytes name)
+static void put_function_exists(struct library_load *a, struct bytes name)
 {
     buf_printf(&a->error, "ERR Function %.*s already exists", (int)name.size,
                (const char *)name.data);
@@ -119,15 +119,15 @@ static void put_function_exists(struct adding *a, struct bytes name)
 static struct reader functions_of(struct bytes row, uint64_t *count)
 {
     struct script_library library;
-    bool sound = script_library_get(row, &library);
-    ASSERT(sound);
+    bool valid = script_library_get(row, &library);
+    ASSERT(valid);
     struct reader r = reader_of(library.functions);
     *count = reader_varint(&r);
     return r;
 }
 
 /* Adds a library to the totals. Returns false, with an error, if they exceed a limit. */
-static bool count_library(struct adding *a, struct bytes row)
+static bool count_library(struct library_load *a, struct bytes row)
 {
     uint64_t count;
     (void)functions_of(row, &count);
@@ -146,7 +146,7 @@ static bool count_library(struct adding *a, struct bytes row)
 /* Checks a stored library against the new ones, unless one of them replaces it. */
 static bool check_stored(void *ctx, struct bytes key, struct bytes row)
 {
-    struct adding *a = ctx;
+    struct library_load *a = ctx;
     struct script_function f;
     uint64_t count;
     if (names_find(&a->library_names, row_name(key), compare_library_names)) return true;
@@ -161,9 +161,9 @@ static bool check_stored(void *ctx, struct bytes key, struct bytes row)
 
 /* Sets a->error if two libraries or their functions would share a name. Takes O(N log N) time for N
  * functions. */
-static void check_names(struct adding *a)
+static void check_names(struct library_load *a)
 {
-    for (struct reader rows = reader_of(buf_bytes(&a->rows)); reader_left(&rows);) {
+    for (struct reader rows = reader_of(buf_bytes(&a->rows)); reader_remaining(&rows);) {
         struct name_entry entry = {.library = rows.at};
         struct script_function f;
         uint64_t count;
@@ -184,7 +184,7 @@ static void check_names(struct adding *a)
 }
 
 /* Said before its code is looked at. */
-static bool is_free(struct adding *a, struct bytes name)
+static bool name_is_free(struct library_load *a, struct bytes name)
 {
     struct buf key = {0};
     struct bytes row;
@@ -196,39 +196,39 @@ static bool is_free(struct adding *a, struct bytes name)
     return found == VIEW_ABSENT;
 }
 
-static bool add(void *ctx, struct bytes code)
+static bool add_library(void *ctx, struct bytes code)
 {
-    struct adding *a = ctx;
-    struct script_head head;
+    struct library_load *a = ctx;
+    struct shebang head;
     struct buf functions = {0}, row = {0};
-    bool fine = false;
+    bool ok = false;
     if (code.size > SCRIPT_CODE_MAX)
         buf_printf(&a->error, "ERR a library has at most %u KiB", SCRIPT_CODE_MAX >> 10);
     else if (!a->v->scripts)
         buf_append_bytes(&a->error, BYTES("ERR scripts are not run here"));
     else
-        fine = script_head_of_library(code, &head, &a->error) && is_free(a, head.name) &&
-               a->v->scripts->describes(a->v->scripts, a->v, code, &functions, &a->error);
+        ok = shebang_parse_library(code, &head, &a->error) && name_is_free(a, head.name) &&
+               a->v->scripts->describe(a->v->scripts, a->v, code, &functions, &a->error);
     a->missed = a->v->missed;
-    if (fine) {
+    if (ok) {
         buf_blob(&row, code);
         buf_append_bytes(&row, buf_bytes(&functions));
-        fine = count_library(a, buf_bytes(&row));
+        ok = count_library(a, buf_bytes(&row));
     }
-    if (fine) {
+    if (ok) {
         buf_blob(&a->rows, head.name);
         buf_blob(&a->rows, buf_bytes(&row));
     }
     buf_deinit(&functions), buf_deinit(&row);
-    return fine;
+    return ok;
 }
 
-static void put_rows(struct adding *a)
+static void put_rows(struct library_load *a)
 {
     struct buf key = {0};
     struct reader r = reader_of(buf_bytes(&a->rows));
     if (a->policy == FLUSH && !script_rows_delete(a->v, 'f')) return;
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         script_row_key(&key, 'f', reader_blob(&r));
         view_put(a->v, buf_bytes(&key), reader_blob(&r));
     }
@@ -237,20 +237,20 @@ static void put_rows(struct adding *a)
     buf_deinit(&key);
 }
 
-static bool adding_begin(struct adding *a, struct view *v, enum policy policy)
+static bool library_load_begin(struct library_load *a, struct view *v, enum policy policy)
 {
-    *a = (struct adding){.v = v, .policy = policy};
-    bool there = script_counts_get(v, &a->counts);
+    *a = (struct library_load){.v = v, .policy = policy};
+    bool exists = script_counts_get(v, &a->counts);
     if (policy == FLUSH) a->counts.libraries = 0;
-    return there;
+    return exists;
 }
 
 /* Writes what is to come, or the error. True: it is written. */
-static bool adding_end(struct adding *a, struct reply *out)
+static bool library_load_end(struct library_load *a, struct reply *out)
 {
     if (!a->missed && !a->error.size && a->rows.size) check_names(a);
-    bool fine = !a->missed && !a->error.size;
-    if (fine) {
+    bool ok = !a->missed && !a->error.size;
+    if (ok) {
         put_rows(a);
     } else if (!a->missed) {
         buf_u8(&a->error, 0);
@@ -258,13 +258,13 @@ static bool adding_end(struct adding *a, struct reply *out)
     }
     buf_deinit(&a->rows), buf_deinit(&a->error);
     buf_deinit(&a->library_names), buf_deinit(&a->function_names);
-    return fine;
+    return ok;
 }
 
 static void load(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct adding adding;
-    struct script_head head;
+    struct library_load adding;
+    struct shebang head;
     uint32_t at = 2;
     bool replace = a->count > 3 && bytes_equal_nocase(a->v[2], "replace");
     at += replace;
@@ -273,17 +273,17 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
         reply_errorf(out, "ERR Unknown option given: %.*s", size, (const char *)a->v[at].data);
         return;
     }
-    if (!adding_begin(&adding, v, replace ? REPLACE : APPEND)) return;
-    (void)add(&adding, a->v[at]);
-    if (!adding_end(&adding, out)) return;
+    if (!library_load_begin(&adding, v, replace ? REPLACE : APPEND)) return;
+    (void)add_library(&adding, a->v[at]);
+    if (!library_load_end(&adding, out)) return;
     struct buf none = {0};
-    (void)script_head_of_library(a->v[at], &head, &none);
+    (void)shebang_parse_library(a->v[at], &head, &none);
     reply_bulk(out, head.name);
 }
 
 static void restore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct adding adding;
+    struct library_load adding;
     enum policy policy = APPEND;
     if (a->count > 4) {
         reply_errorf(out, ERR_ARITY, "restore");
@@ -298,11 +298,11 @@ static void restore(struct view *v, const struct cmd_args *a, struct reply *out)
                          "REPLACE.");
         return;
     }
-    if (!adding_begin(&adding, v, policy)) return;
+    if (!library_load_begin(&adding, v, policy)) return;
     adding.restores = true;
-    if (!function_dump_read(a->v[2], add, &adding) && !adding.missed && !adding.error.size)
+    if (!function_dump_read(a->v[2], add_library, &adding) && !adding.missed && !adding.error.size)
         buf_append_bytes(&adding.error, BYTES("ERR DUMP payload version or checksum are wrong"));
-    if (adding_end(&adding, out)) reply_ok(out);
+    if (library_load_end(&adding, out)) reply_ok(out);
 }
 
 /* ---- removing ---- */
@@ -332,7 +332,7 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct script_counts counts;
     if (a->count > 3) return reply_errorf(out, ERR_ARITY, "flush");
-    if (!script_flush_checks(a, out, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")) return;
+    if (!script_check_flush_args(a, out, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")) return;
     if (!script_counts_get(v, &counts) || !script_rows_delete(v, 'f')) return;
     counts.libraries = 0;
     counts.version++;
@@ -370,8 +370,8 @@ static bool list_row(void *ctx, struct bytes key, struct bytes value)
     struct listing *l = ctx;
     struct script_library lib;
     struct script_function f;
-    bool sound = script_library_get(value, &lib);
-    ASSERT(sound);
+    bool valid = script_library_get(value, &lib);
+    ASSERT(valid);
     struct reader r = reader_of(lib.functions);
     uint64_t count = reader_varint(&r);
     if (l->pattern.data && !view_glob(l->view, l->pattern, row_name(key), true))
@@ -431,9 +431,9 @@ static void stats(struct view *v, const struct cmd_args *a, struct reply *out)
 static bool dump_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct script_library lib;
-    bool sound = script_library_get(value, &lib);
+    bool valid = script_library_get(value, &lib);
     (void)key;
-    ASSERT(sound);
+    ASSERT(valid);
     function_dump_library(ctx, lib.code);
     return true;
 }
@@ -479,15 +479,15 @@ static void functions(struct view *v, const struct cmd_args *a, struct reply *ou
 
 #define SUB(name, arity, flags, complexity, fn, summary, syntax)                                   \
     {                                                                                              \
-        name, "function", arity, CMD_LIBRARY | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_SPREAD_NONE,   \
+        name, "function", arity, CMD_LIBRARY | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_FANOUT_NONE,   \
             fn, "scripting", "7.0.0", complexity, summary, syntax                                  \
     }
 
 const struct command function_commands[] = {
-    {"function", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_SPREAD_NONE, NULL,
+    {"function", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_FANOUT_NONE, NULL,
      "scripting", "7.0.0", "Depends on subcommand", "A container for commands about functions", ""},
     SUB("delete", 3, CMD_SYSTEM | CMD_WRITE, "O(1)", delete, "Deletes a library", "library-name"),
-    SUB("dump", 2, CMD_SYSTEM | CMD_READONLY | CMD_BULKY,
+    SUB("dump", 2, CMD_SYSTEM | CMD_READONLY | CMD_LARGE_REPLY,
         "O(N) where N is the size of all libraries", dump,
         "All libraries as one payload, for FUNCTION RESTORE here or of Redis", ""),
     SUB("flush", -2, CMD_SYSTEM | CMD_WRITE, "O(N) where N is the number of libraries", flush,
@@ -496,7 +496,7 @@ const struct command function_commands[] = {
         ""),
     SUB("kill", 2, CMD_LOCAL, "O(1)", NULL,
         "Ends the functions that wait for keys of other groups; nothing of them is done", ""),
-    SUB("list", -2, CMD_SYSTEM | CMD_READONLY | CMD_BULKY,
+    SUB("list", -2, CMD_SYSTEM | CMD_READONLY | CMD_LARGE_REPLY,
         "O(N) where N is the number of functions", list, "Libraries and their functions",
         "[LIBRARYNAME library-name-pattern] [WITHCODE]"),
     SUB("load", -3, CMD_SYSTEM | CMD_WRITE | CMD_DENYOOM,
@@ -508,6 +508,6 @@ const struct command function_commands[] = {
     SUB("stats", 2, CMD_SYSTEM | CMD_READONLY, "O(N) where N is the size of all libraries", stats,
         "How many libraries and functions there are", ""),
     {"functions", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_SYSTEM | CMD_READONLY, 0, 0, 0,
-     CMD_SPREAD_NONE, functions, "cluster", "synod 0.1", "O(N)", "All libraries", ""},
+     CMD_FANOUT_NONE, functions, "cluster", "synod 0.1", "O(N)", "All libraries", ""},
 };
 const size_t function_command_count = sizeof function_commands / sizeof *function_commands;

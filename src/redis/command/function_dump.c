@@ -29,13 +29,13 @@ bool function_dump_read(struct bytes payload, bool (*each)(void *ctx, struct byt
     struct bytes body = bytes_of(payload.data, payload.size - 8);
     struct reader footer = reader_of(bytes_of(payload.data + payload.size - FOOTER, FOOTER));
     uint16_t version = reader_u16(&footer);
-    bool sound = version <= RDB_VERSION + 2 && reader_u64(&footer) == rdb_crc64(0, body);
+    bool valid = version <= RDB_VERSION + 2 && reader_u64(&footer) == rdb_crc64(0, body);
     struct reader r = reader_of(bytes_of(payload.data, payload.size - FOOTER));
-    while (sound && reader_left(&r)) {
+    while (valid && reader_remaining(&r)) {
         bool is_function = reader_u8(&r) == RDB_OP_FUNCTION;
-        struct bytes code = rdb_get_short(&r, &plain, SCRIPT_CODE_MAX);
-        sound = is_function && !r.bad && each(ctx, code);
+        struct bytes code = rdb_get_string_bounded(&r, &plain, SCRIPT_CODE_MAX);
+        valid = is_function && !r.bad && each(ctx, code);
     }
     buf_deinit(&plain);
-    return sound;
+    return valid;
 }

@@ -11,16 +11,16 @@
 #include "shard/key_layout.h"
 
 #define ERR_BAD   "ERR not a request as nodes send them to each other"
-#define ERR_OTHER "ERR this token was used for another request; nothing was done"
+#define ERR_TOKEN_REUSED "ERR this token was used for another request; nothing was done"
 #define ERR_RESP                                                                                   \
     "ERR the request with this token was done, and answered in another version of RESP: HELLO %u " \
     "and ask again"
 
 /* ---- the request ---- */
 
-bool once_takes(const struct command *c)
+bool idempotency_accepts(const struct command *c)
 {
-    return c->fn == multi_exec || (multi_takes(c) && c->flags & CMD_WRITE);
+    return c->fn == multi_exec || (multi_accepts(c) && c->flags & CMD_WRITE);
 }
 
 static bool arity_fits(const struct command *c, const struct cmd_args *a)
@@ -34,20 +34,20 @@ static bool arity_fits(const struct command *c, const struct cmd_args *a)
 /* NULL: malformed. */
 static const struct command *request_of(const struct cmd_args *a, struct cmd_args *request)
 {
-    if (a->count < 4 || a->v[2].size == 0 || a->v[2].size > ONCE_TOKEN_MAX) return NULL;
+    if (a->count < 4 || a->v[2].size == 0 || a->v[2].size > IDEMPOTENCY_TOKEN_MAX) return NULL;
     *request = (struct cmd_args){a->v + 3, a->count - 3};
     const struct command *c = command_find(request, NULL);
-    return c && once_takes(c) && arity_fits(c, request) ? c : NULL;
+    return c && idempotency_accepts(c) && arity_fits(c, request) ? c : NULL;
 }
 
-const struct command *once_request(const struct command *c, const struct cmd_args *a,
+const struct command *idempotency_unwrap(const struct command *c, const struct cmd_args *a,
                                    struct cmd_args *request)
 {
     *request = *a;
-    if (c->fn != once_run) return c;
-    const struct command *is = request_of(a, request);
-    if (!is) *request = *a;
-    return is ? is : c;
+    if (c->fn != idempotency_run) return c;
+    const struct command *inner = request_of(a, request);
+    if (!inner) *request = *a;
+    return inner ? inner : c;
 }
 
 static void first_key(void *ctx, struct bytes key)
@@ -65,48 +65,48 @@ static bool row_of(const struct command *c, const struct cmd_args *request, stru
         multi_keys(request, first_key, &slot);
     else
         (void)command_keys(c, request, first_key, &slot);
-    if (slot >= 0) keys_once(out, (uint16_t)slot, token);
+    if (slot >= 0) keys_idempotency(out, (uint16_t)slot, token);
     return slot >= 0;
 }
 
-bool once_row(const struct command *c, const struct cmd_args *a, struct buf *out)
+bool idempotency_row_key(const struct command *c, const struct cmd_args *a, struct buf *out)
 {
     struct cmd_args request;
-    const struct command *is = c->fn == once_run ? request_of(a, &request) : NULL;
-    return is && row_of(is, &request, a->v[2], out);
+    const struct command *inner = c->fn == idempotency_run ? request_of(a, &request) : NULL;
+    return inner && row_of(inner, &request, a->v[2], out);
 }
 
 static void fold_command(void *ctx, const struct command *c, const struct cmd_args *a)
 {
-    uint64_t *print = ctx;
+    uint64_t *hash = ctx;
     (void)c;
-    *print = hash_mix(*print + a->count);
-    for (uint32_t i = 0; i < a->count; i++) *print = hash64(a->v[i], *print);
+    *hash = hash_mix(*hash + a->count);
+    for (uint32_t i = 0; i < a->count; i++) *hash = hash64(a->v[i], *hash);
 }
 
 static uint64_t fingerprint(const struct command *c, const struct cmd_args *request)
 {
-    uint64_t print = c->fn == multi_exec;
+    uint64_t hash = c->fn == multi_exec;
     if (c->fn == multi_exec)
-        multi_commands(request, fold_command, &print);
+        multi_commands(request, fold_command, &hash);
     else
-        fold_command(&print, c, request);
-    return print;
+        fold_command(&hash, c, request);
+    return hash;
 }
 
 /* ---- what is kept ---- */
 
 #define WITH_OWNER  0x80 /* in a row's version byte: the owner follows */
-#define OWNER_LEVEL 3    /* the cluster level from which rows have one */
+#define OWNER_CLUSTER_VERSION 3    /* the cluster level from which rows have one */
 
 /* The user and database of a request. Users with all rights count as one, because their requests
  * carry no user id (users_ticket). */
 static uint64_t owner_of(const struct view *v)
 {
-    return (v->user && !v->user->almighty ? (uint64_t)v->user->id << 8 : 0) + v->db;
+    return (v->user && !v->user->unrestricted ? (uint64_t)v->user->id << 8 : 0) + v->db;
 }
 
-struct kept {
+struct completion {
     uint64_t expire_ms, fingerprint;
     bool has_owner; /* set by kept_get; kept_put stores the view's owner */
     uint64_t owner;
@@ -116,10 +116,10 @@ struct kept {
 
 static void index_key(struct bytes row, uint64_t ms, struct buf *out)
 {
-    keys_once_expiry(out, be16_get(row.data), ms, keys_user(row, KEYS_ONCE_HEAD));
+    keys_idempotency_expiry(out, be16_get(row.data), ms, keys_suffix(row, KEYS_IDEMPOTENCY_HEAD));
 }
 
-static void kept_delete(struct view *v, struct bytes row, uint64_t expire_ms)
+static void completion_delete(struct view *v, struct bytes row, uint64_t expire_ms)
 {
     struct buf index = {0};
     index_key(row, expire_ms, &index);
@@ -129,7 +129,7 @@ static void kept_delete(struct view *v, struct bytes row, uint64_t expire_ms)
 }
 
 /* Whoever meets one whose time has come deletes it. */
-static enum view_result kept_get(struct view *v, struct bytes row, struct kept *k)
+static enum view_result completion_get(struct view *v, struct bytes row, struct completion *k)
 {
     struct bytes value;
     enum view_result found = view_get(v, row, &value);
@@ -141,42 +141,42 @@ static enum view_result kept_get(struct view *v, struct bytes row, struct kept *
     k->version = version & (WITH_OWNER - 1);
     k->has_owner = version & WITH_OWNER;
     k->owner = k->has_owner ? reader_varint(&r) : 0;
-    k->reply = reader_take(&r, reader_left(&r));
+    k->reply = reader_take(&r, reader_remaining(&r));
     ASSERT(!r.bad);
     if (v->now_ms <= (int64_t)k->expire_ms) return VIEW_FOUND;
-    kept_delete(v, row, k->expire_ms);
+    completion_delete(v, row, k->expire_ms);
     return VIEW_ABSENT;
 }
 
-static void kept_put(struct view *v, struct bytes row, const struct kept *k)
+static void completion_put(struct view *v, struct bytes row, const struct completion *k)
 {
     struct buf value = {0}, index = {0};
     buf_u64(&value, k->expire_ms);
     buf_u64(&value, k->fingerprint);
-    buf_u8(&value, k->version | (v->level >= OWNER_LEVEL ? WITH_OWNER : 0));
-    if (v->level >= OWNER_LEVEL) buf_varint(&value, owner_of(v));
+    buf_u8(&value, k->version | (v->cluster_version >= OWNER_CLUSTER_VERSION ? WITH_OWNER : 0));
+    if (v->cluster_version >= OWNER_CLUSTER_VERSION) buf_varint(&value, owner_of(v));
     buf_append_bytes(&value, k->reply);
     index_key(row, k->expire_ms, &index);
     view_put(v, row, buf_bytes(&value));
     view_put(v, buf_bytes(&index), (struct bytes){0});
-    if (v->level >= DATABASE_LEVEL && !MUTANT(MUTANT_ONCE_FLUSHED))
+    if (v->cluster_version >= DATABASE_CLUSTER_VERSION && !MUTANT(MUTANT_IDEMPOTENCY_FLUSHED))
         view_prevent_wipe(v, be16_get(row.data));
     buf_deinit(&value), buf_deinit(&index);
 }
 
 /* Returns true if the row was stored for this request. The fingerprint only detects mistakes: its
  * hash has no key, so a client can construct a request for any fingerprint. */
-static bool kept_matches(const struct kept *k, const struct view *v, uint64_t print)
+static bool completion_matches(const struct completion *k, const struct view *v, uint64_t hash)
 {
-    bool foreign = k->has_owner && k->owner != owner_of(v) && !MUTANT(MUTANT_ONCE_ANY_USER);
-    return !foreign && k->fingerprint == print;
+    bool other_owner = k->has_owner && k->owner != owner_of(v) && !MUTANT(MUTANT_IDEMPOTENCY_ANY_USER);
+    return !other_owner && k->fingerprint == hash;
 }
 
-static void kept_answer(const struct kept *k, const struct view *v, uint64_t print,
+static void completion_reply(const struct completion *k, const struct view *v, uint64_t hash,
                         struct reply *out)
 {
-    if (!kept_matches(k, v, print))
-        reply_error(out, ERR_OTHER);
+    if (!completion_matches(k, v, hash))
+        reply_error(out, ERR_TOKEN_REUSED);
     else if (k->version != out->version)
         reply_errorf(out, ERR_RESP, k->version);
     else
@@ -185,30 +185,30 @@ static void kept_answer(const struct kept *k, const struct view *v, uint64_t pri
 
 /* ---- evaluating ---- */
 
-static void run_and_keep(struct view *v, struct bytes row, const struct command *c,
-                         const struct cmd_args *request, uint64_t print, bool nil,
+static void run_and_store(struct view *v, struct bytes row, const struct command *c,
+                         const struct cmd_args *request, uint64_t hash, bool watch_failed,
                          struct reply *out)
 {
     size_t before = out->out->size;
-    if (nil)
+    if (watch_failed)
         reply_nil_array(out);
     else
         command_run(c, v, request, out);
-    if (v->missed || MUTANT(MUTANT_ONCE_UNKEPT)) return;
+    if (v->missed || MUTANT(MUTANT_IDEMPOTENCY_NOT_STORED)) return;
     struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
-    if (reply.size > ONCE_REPLY_MAX)
-        v->refused = VIEW_ANSWER_TOO_LARGE;
+    if (reply.size > IDEMPOTENCY_REPLY_MAX)
+        v->refused = VIEW_STORED_REPLY_TOO_LARGE;
     else
-        kept_put(v, row,
-                 &(struct kept){(uint64_t)(v->now_ms + ONCE_KEEP_MS), print,
+        completion_put(v, row,
+                 &(struct completion){(uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS), hash,
                                 .version = out->version, .reply = reply});
 }
 
-static void once(struct view *v, const struct cmd_args *a, struct reply *out, bool nil)
+static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out, bool watch_failed)
 {
     struct cmd_args request;
     struct buf row = {0};
-    struct kept kept;
+    struct completion stored;
     const struct command *c = request_of(a, &request);
     if (!c || !row_of(c, &request, a->v[2], &row)) {
         reply_error(out, c ? "ERR a request with a token needs a key: the answer is kept beside it"
@@ -216,70 +216,70 @@ static void once(struct view *v, const struct cmd_args *a, struct reply *out, bo
         buf_deinit(&row);
         return;
     }
-    uint64_t print = fingerprint(c, &request) + owner_of(v);
+    uint64_t hash = fingerprint(c, &request) + owner_of(v);
 
-    bool blind = !v->locks && MUTANT(MUTANT_ONCE_UNREAD);
+    bool blind = !v->locks && MUTANT(MUTANT_IDEMPOTENCY_NOT_CHECKED);
     uint64_t work_max = v->work_max;
     v->work_max = UINT64_MAX; /* up to what an EXEC watches (multi_exec) */
-    enum view_result found = blind ? VIEW_ABSENT : kept_get(v, buf_bytes(&row), &kept);
+    enum view_result found = blind ? VIEW_ABSENT : completion_get(v, buf_bytes(&row), &stored);
     v->work_max = work_max;
     if (found == VIEW_FOUND)
-        kept_answer(&kept, v, print, out);
+        completion_reply(&stored, v, hash, out);
     else if (found == VIEW_ABSENT)
-        run_and_keep(v, buf_bytes(&row), c, &request, print, nil, out);
+        run_and_store(v, buf_bytes(&row), c, &request, hash, watch_failed, out);
     buf_deinit(&row);
 }
 
-void once_run(struct view *v, const struct cmd_args *a, struct reply *out)
+void idempotency_run(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    once(v, a, out, false);
+    run_with_token(v, a, out, false);
 }
 
-void once_nil(struct view *v, const struct cmd_args *a, struct reply *out)
+void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    once(v, a, out, true);
+    run_with_token(v, a, out, true);
 }
 
 /* Of all COMMITs in a database the same: a client that asks again may meanwhile have read, and
  * written, other things. */
-#define PRINT_COMMIT 0x434f4d4d4954ull
+#define COMMIT_FINGERPRINT 0x434f4d4d4954ull
 
-enum view_result once_commit(struct view *v, struct bytes row, struct reply *out)
+enum view_result idempotency_commit(struct view *v, struct bytes row, struct reply *out)
 {
-    struct kept kept;
+    struct completion stored;
     size_t before = out->out->size;
-    uint64_t print = PRINT_COMMIT + owner_of(v);
-    enum view_result found = kept_get(v, row, &kept);
-    if (found == VIEW_FOUND && !kept_matches(&kept, v, print))
-        reply_error(out, ERR_OTHER);
+    uint64_t hash = COMMIT_FINGERPRINT + owner_of(v);
+    enum view_result found = completion_get(v, row, &stored);
+    if (found == VIEW_FOUND && !completion_matches(&stored, v, hash))
+        reply_error(out, ERR_TOKEN_REUSED);
     else if (found != VIEW_MISS)
         reply_ok(out);
-    if (found == VIEW_ABSENT && !MUTANT(MUTANT_ONCE_UNKEPT)) {
+    if (found == VIEW_ABSENT && !MUTANT(MUTANT_IDEMPOTENCY_NOT_STORED)) {
         struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
-        uint64_t expire_ms = (uint64_t)(v->now_ms + ONCE_KEEP_MS);
-        kept_put(v, row, &(struct kept){expire_ms, print, .version = out->version, .reply = reply});
+        uint64_t expire_ms = (uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS);
+        completion_put(v, row, &(struct completion){expire_ms, hash, .version = out->version, .reply = reply});
     }
     return found;
 }
 
-bool once_did(const struct view *v)
+bool idempotency_wrote_data(const struct view *v)
 {
     struct reader r = reader_of(buf_bytes(&v->effects));
     struct effect e;
     while (effects_next(&r, &e) == 1) {
         if (e.op == EFFECT_COUNT && !e.delta) continue;
         if (e.op > EFFECT_TRASH || e.key.size < 3 ||
-            (e.key.data[2] != KEYS_ONCE && e.key.data[2] != KEYS_ONCE_EXPIRY))
+            (e.key.data[2] != KEYS_IDEMPOTENCY && e.key.data[2] != KEYS_IDEMPOTENCY_EXPIRY))
             return true;
     }
     return false;
 }
 
-void once_expire(struct view *v, struct bytes index)
+void idempotency_expire(struct view *v, struct bytes index)
 {
     struct buf row = {0};
-    struct kept kept;
-    keys_once(&row, be16_get(index.data), keys_user(index, KEYS_EXPIRY_HEAD));
-    (void)kept_get(v, buf_bytes(&row), &kept);
+    struct completion stored;
+    keys_idempotency(&row, be16_get(index.data), keys_suffix(index, KEYS_EXPIRY_HEAD));
+    (void)completion_get(v, buf_bytes(&row), &stored);
     buf_deinit(&row);
 }

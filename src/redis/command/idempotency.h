@@ -21,29 +21,29 @@
 
 #include "redis/command/command.h"
 
-#define ONCE_TOKEN_MAX 64
-#define ONCE_REPLY_MAX (64u << 10) /* a request whose answer is larger is refused, and not done */
-#define ONCE_KEEP_MS   (24 * 3600 * 1000)
+#define IDEMPOTENCY_TOKEN_MAX 64
+#define IDEMPOTENCY_REPLY_MAX (64u << 10) /* a request whose answer is larger is refused, and not done */
+#define IDEMPOTENCY_TTL_MS   (24 * 3600 * 1000)
 
 /* The request behind a token, its arguments being slices of a; any other command is its own. So is
  * one whose arguments nobody sends: it answers an error. */
-const struct command *once_request(const struct command *c, const struct cmd_args *a,
+const struct command *idempotency_unwrap(const struct command *c, const struct cmd_args *a,
                                    struct cmd_args *request);
 /* May the command stand behind a token? (EXEC's is multi_exec.) */
-bool once_takes(const struct command *c);
+bool idempotency_accepts(const struct command *c);
 /* The key of the token's row, which is also what a transaction locks. False: there is no token. */
-bool once_row(const struct command *c, const struct cmd_args *a, struct buf *out);
+bool idempotency_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
 
-void once_run(struct view *v, const struct cmd_args *a, struct reply *out);
+void idempotency_run(struct view *v, const struct cmd_args *a, struct reply *out);
 /* What its EXEC watched was written to: answers what is kept, or keeps that it is nil. */
-void once_nil(struct view *v, const struct cmd_args *a, struct reply *out);
+void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, struct reply *out);
 /* Of a COMMIT, whose commands have been run already: FOUND: it was done before, and is answered as
  * then; ABSENT: that it is done, "OK", is kept now. `row` is its token's. */
-enum view_result once_commit(struct view *v, struct bytes row, struct reply *out);
+enum view_result idempotency_commit(struct view *v, struct bytes row, struct reply *out);
 /* Was anything else written than an answer? */
-bool once_did(const struct view *v);
+bool idempotency_wrote_data(const struct view *v);
 /* Deletes an answer whose time has come; `index` is the key of the row that says when
  * (KEYS_ONCE_EXPIRY). */
-void once_expire(struct view *v, struct bytes index);
+void idempotency_expire(struct view *v, struct bytes index);
 
 #endif

@@ -13,13 +13,13 @@ enum topic_kind { TOPIC_CHANNEL, TOPIC_SHARD, TOPIC_PATTERN, TOPIC_KINDS };
 
 /* A notice of this kind is for no subscriber: a script has read the key that is its channel
  * (node/frontend/tracking.c). None is added to NOTICE_READS_MAX bytes. */
-#define NOTICE_READ      TOPIC_KINDS
-#define NOTICE_READS_MAX (1u << 20)
-#define NOTICES_MAX      (16u << 20) /* bytes, of one command or transaction */
+#define MESSAGE_KEY_READ      TOPIC_KINDS
+#define MESSAGE_READS_BYTES_MAX (1u << 20)
+#define MESSAGES_BYTES_MAX      (16u << 20) /* bytes, of one command or transaction */
 
-struct notice {
+struct message {
     uint8_t kind;
-    struct bytes channel, message;
+    struct bytes channel, payload;
 };
 
 #define AUDIENCE_STEPS_MAX 4000000 /* of base/glob.h */
@@ -31,8 +31,8 @@ struct audience {
     uint64_t (*count)(const struct audience *a, struct view *v, uint8_t kind, struct bytes channel);
 };
 
-void notice_put(struct buf *out, const struct notice *n);
+void message_put(struct buf *out, const struct message *n);
 /* False: the end, or (r->bad) malformed. Borrows. */
-bool notice_next(struct reader *r, struct notice *n);
+bool message_next(struct reader *r, struct message *n);
 
 #endif

@@ -22,13 +22,13 @@ bool multi_get_command(struct bytes item, struct cmd_args *a, struct buf *storag
     struct reader r = reader_of(item);
     bool is = reader_u8(&r) == MULTI_COMMAND;
     uint64_t count = reader_varint(&r);
-    if (!is || r.bad || count == 0 || count > RESP_ARGS_MAX || count > reader_left(&r))
+    if (!is || r.bad || count == 0 || count > RESP_ARGS_MAX || count > reader_remaining(&r))
         return false;
     buf_clear(storage);
     struct bytes *v = (struct bytes *)(void *)buf_reserve(storage, (size_t)count * sizeof *v);
     for (uint64_t i = 0; i < count; i++) v[i] = reader_blob(&r);
     *a = (struct cmd_args){v, (uint32_t)count};
-    return !r.bad && reader_left(&r) == 0;
+    return !r.bad && reader_remaining(&r) == 0;
 }
 
 struct watched {
@@ -51,7 +51,7 @@ static void watched_put(struct buf *out, const struct watched *w)
 /* 1: the next; 0: the end; -1: malformed. */
 static int watched_next(struct reader *r, struct watched *w)
 {
-    if (!reader_left(r)) return 0;
+    if (!reader_remaining(r)) return 0;
     w->group = reader_u32(r);
     w->leadership = reader_u64(r);
     w->version = reader_u64(r);
@@ -110,7 +110,7 @@ void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes k
     multi_commands(a, keys_of_command, &keys);
 }
 
-bool multi_takes(const struct command *c)
+bool multi_accepts(const struct command *c)
 {
     return c->fn && (c->first || c->flags & CMD_PUBLISH) &&
            !(c->flags & (CMD_SYSTEM | CMD_INTERNAL));
@@ -119,7 +119,7 @@ bool multi_takes(const struct command *c)
 /* ---- at the leader ---- */
 
 /* A key that has expired since was written to. */
-bool multi_unchanged(struct view *v, struct bytes watches)
+bool multi_watches_unchanged(struct view *v, struct bytes watches)
 {
     struct reader r = reader_of(watches);
     struct watched w;
@@ -153,7 +153,7 @@ static void run_items(struct view *v, const struct cmd_args *a, struct reply *ou
         }
         const struct command *c =
             multi_get_command(a->v[i], &inner, &storage) ? command_find(&inner, NULL) : NULL;
-        if (!c || !(multi_takes(c) || walk_takes(c) || c->kind == CMD_IS_SELECT))
+        if (!c || !(multi_accepts(c) || scan_txn_accepts(c) || c->kind == CMD_IS_SELECT))
             reply_error(out, ERR_BAD_ITEM);
         else if (command_check_arity(c, &inner, out))
             c->fn ? command_run_inner(c, v, &inner, out) : run_select(v, &inner, out);
@@ -165,9 +165,9 @@ void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t work_max = v->work_max;
     v->work_max = UINT64_MAX; /* on another thread they cannot be looked at */
-    v->watches_hold = v->watches_hold || multi_unchanged(v, a->v[2]);
+    v->watches_unchanged = v->watches_unchanged || multi_watches_unchanged(v, a->v[2]);
     v->work_max = work_max;
-    if (v->watches_hold)
+    if (v->watches_unchanged)
         run_items(v, a, out);
     else if (!v->missed)
         reply_nil_array(out);

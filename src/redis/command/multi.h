@@ -33,9 +33,9 @@ void multi_commands(const struct cmd_args *a, multi_each *each, void *ctx);
 void multi_keys(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key), void *ctx);
 
 /* Is nothing of what is watched written since? False also after a miss. */
-bool multi_unchanged(struct view *v, struct bytes watches);
+bool multi_watches_unchanged(struct view *v, struct bytes watches);
 /* May the command be one of a transaction's, at the leader? */
-bool multi_takes(const struct command *c);
+bool multi_accepts(const struct command *c);
 void multi_exec(struct view *v, const struct cmd_args *a, struct reply *out);
 void multi_watch(struct view *v, const struct cmd_args *a, struct reply *out);
 

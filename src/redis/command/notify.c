@@ -15,7 +15,7 @@ static unsigned bit_of(int letter)
     return at ? 1u << (at - letters) : letter == 'A' ? CLASSES_ALL : 0;
 }
 
-bool events_parse(struct bytes text, uint16_t *events)
+bool notify_parse_flags(struct bytes text, uint16_t *events)
 {
     *events = 0;
     for (size_t i = 0; i < text.size; i++) {
@@ -25,7 +25,7 @@ bool events_parse(struct bytes text, uint16_t *events)
     return true;
 }
 
-void events_format(uint16_t events, struct buf *out)
+void notify_format_flags(uint16_t events, struct buf *out)
 {
     if ((events & CLASSES_ALL) == CLASSES_ALL) buf_u8(out, 'A'), events ^= CLASSES_ALL;
     for (const char *l = letters; *l; l++)
@@ -37,42 +37,42 @@ static void publish(struct view *v, const char *space, struct bytes name, struct
     struct buf channel = {0};
     buf_printf(&channel, "__%s@%u__:", space, v->db);
     buf_append_bytes(&channel, name);
-    if (v->notices.size < NOTICES_MAX &&
+    if (v->messages.size < MESSAGES_BYTES_MAX &&
         v->audience->count(v->audience, v, TOPIC_CHANNEL, buf_bytes(&channel)))
-        notice_put(&v->notices, &(struct notice){TOPIC_CHANNEL, buf_bytes(&channel), message});
+        message_put(&v->messages, &(struct message){TOPIC_CHANNEL, buf_bytes(&channel), message});
     buf_deinit(&channel);
 }
 
-bool events_may_hear(const struct user *u, const struct notice *n)
+bool notify_may_receive(const struct user *u, const struct message *n)
 {
-    bool space = bytes_begins(n->channel, "__keyspace@");
-    if (!space && !bytes_begins(n->channel, "__keyevent@")) return true;
+    bool space = bytes_starts_with(n->channel, "__keyspace@");
+    if (!space && !bytes_starts_with(n->channel, "__keyevent@")) return true;
     struct reader r = reader_of(n->channel);
     unsigned db = 0;
     (void)reader_take(&r, strlen("__keyspace@"));
     for (uint8_t digit; (digit = reader_u8(&r)) != '_' && !r.bad;) db = db * 10 + digit - '0';
     (void)reader_take(&r, strlen("_:"));
     return db < KEYS_DATABASES &&
-           user_may_read(u, (uint8_t)db, space ? bytes_of(r.at, reader_left(&r)) : n->message);
+           user_may_read(u, (uint8_t)db, space ? bytes_of(r.at, reader_remaining(&r)) : n->payload);
 }
 
-void events_tell(struct view *v, char class, const char *name, struct bytes key)
+void notify_publish(struct view *v, char class, const char *name, struct bytes key)
 {
     if (!(v->events & bit_of(class))) return;
     if (v->events & bit_of('K')) publish(v, "keyspace", key, bytes_str(name));
     if (v->events & bit_of('E')) publish(v, "keyevent", bytes_str(name), key);
 }
 
-void events_add(struct view *v, unsigned facts, struct bytes key)
+void notify_add(struct view *v, unsigned changes, struct bytes key)
 {
-    buf_u8(&v->facts, (uint8_t)facts);
-    buf_u8(&v->facts, v->db);
-    buf_blob(&v->facts, key);
+    buf_u8(&v->event_facts, (uint8_t)changes);
+    buf_u8(&v->event_facts, v->db);
+    buf_blob(&v->event_facts, key);
 }
 
 /* ---- in whose name ---- */
 
-struct told {
+struct notification {
     struct view *v;
     const struct command *c;
     const struct cmd_args *a;
@@ -80,46 +80,46 @@ struct told {
     const char *event; /* of a key that was written; "": none */
 };
 
-static bool is_said(const struct cmd_args *a, uint32_t from, const char *word)
+static bool has_arg(const struct cmd_args *a, uint32_t from, const char *word)
 {
     for (uint32_t i = from; i < a->count; i++)
         if (bytes_equal_nocase(a->v[i], word)) return true;
     return false;
 }
 
-static bool is_command(const struct told *t, const char *name)
+static bool is_command(const struct notification *t, const char *name)
 {
     return strcmp(t->c->name, name) == 0;
 }
 
-static void tell_key(const struct told *t, unsigned facts, struct bytes key)
+static void emit_key(const struct notification *t, unsigned changes, struct bytes key)
 {
     struct view *v = t->v;
-    if (facts & EVENT_ABSENT && t->c->flags & CMD_READONLY) events_tell(v, 'm', "keymiss", key);
-    if (facts & EVENT_NEW) events_tell(v, 'n', "new", key);
-    if (is_command(t, "restore") && facts & EVENT_WROTE) facts = EVENT_WROTE;
-    if (facts & EVENT_CONSUMER) events_tell(v, 't', "xgroup-createconsumer", key);
-    if (facts & EVENT_WROTE && *t->event) events_tell(v, t->class, t->event, key);
-    if (facts & EVENT_TRIMMED) events_tell(v, 't', "xtrim", key);
-    if (facts & EVENT_EXPIRES) events_tell(v, 'g', "expire", key);
-    if (facts & EVENT_PERSISTS) events_tell(v, 'g', "persist", key);
-    if (facts & EVENT_GONE) events_tell(v, 'g', "del", key);
+    if (changes & EVENT_ABSENT && t->c->flags & CMD_READONLY) notify_publish(v, 'm', "keymiss", key);
+    if (changes & EVENT_NEW) notify_publish(v, 'n', "new", key);
+    if (is_command(t, "restore") && changes & EVENT_WROTE) changes = EVENT_WROTE;
+    if (changes & EVENT_CONSUMER) notify_publish(v, 't', "xgroup-createconsumer", key);
+    if (changes & EVENT_WROTE && *t->event) notify_publish(v, t->class, t->event, key);
+    if (changes & EVENT_TRIMMED) notify_publish(v, 't', "xtrim", key);
+    if (changes & EVENT_EXPIRES) notify_publish(v, 'g', "expire", key);
+    if (changes & EVENT_PERSISTS) notify_publish(v, 'g', "persist", key);
+    if (changes & EVENT_DELETED) notify_publish(v, 'g', "del", key);
 }
 
 /* Key by key, as they came; what was noted of one in a row counts as one. */
-static void tell_each(struct told *t)
+static void emit_each(struct notification *t)
 {
-    struct reader r = reader_of(buf_bytes(&t->v->facts));
+    struct reader r = reader_of(buf_bytes(&t->v->event_facts));
     struct bytes key = {0};
-    unsigned facts = 0;
-    while (reader_left(&r)) {
+    unsigned changes = 0;
+    while (reader_remaining(&r)) {
         uint8_t more = reader_u8(&r);
         (void)reader_u8(&r);
         struct bytes next = reader_blob(&r);
-        if (!bytes_equal(next, key)) tell_key(t, facts, key), facts = 0;
-        key = next, facts |= more;
+        if (!bytes_equal(next, key)) emit_key(t, changes, key), changes = 0;
+        key = next, changes |= more;
     }
-    tell_key(t, facts, key);
+    emit_key(t, changes, key);
 }
 
 /* Of a command that takes from its first key and gives to another, or to the same. */
@@ -128,21 +128,21 @@ struct pair {
     uint8_t db;
 };
 
-static struct pair pair_of(const struct told *t)
+static struct pair pair_of(const struct notification *t)
 {
     struct pair p = {.db = t->v->db};
-    for (struct reader r = reader_of(buf_bytes(&t->v->facts)); reader_left(&r);) {
-        uint8_t facts = reader_u8(&r) & (EVENT_WROTE | EVENT_NEW | EVENT_GONE), db = reader_u8(&r);
+    for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); reader_remaining(&r);) {
+        uint8_t changes = reader_u8(&r) & (EVENT_WROTE | EVENT_NEW | EVENT_DELETED), db = reader_u8(&r);
         if (bytes_equal(reader_blob(&r), t->a->v[1]) && db == t->v->db)
-            p.from |= facts;
+            p.from |= changes;
         else
-            p.to |= facts, p.db = db;
+            p.to |= changes, p.db = db;
     }
     return p;
 }
 
 /* COPY, MOVE, RENAME */
-static void tell_carried(struct told *t)
+static void emit_transfer(struct notification *t)
 {
     struct view *v = t->v;
     struct pair p = pair_of(t);
@@ -151,68 +151,68 @@ static void tell_carried(struct told *t)
     char name[16];
     if (!p.to) return;
     v->db = p.db;
-    events_tell(v, 'n', "new", to);
+    notify_publish(v, 'n', "new", to);
     v->db = db;
     snprintf(name, sizeof name, "%s_from", t->event);
-    if (p.from) events_tell(v, 'g', name, t->a->v[1]);
+    if (p.from) notify_publish(v, 'g', name, t->a->v[1]);
     v->db = p.db;
     snprintf(name, sizeof name, "%s_to", t->event);
-    events_tell(v, 'g', name, to);
+    notify_publish(v, 'g', name, to);
     v->db = db;
 }
 
-static void tell_lmove(struct told *t)
+static void emit_lmove(struct notification *t)
 {
     struct pair p = pair_of(t);
     bool sides = t->a->count > 4;
     if (!p.from) return;
     t->event = sides && bytes_equal_nocase(t->a->v[4], "right") ? "rpush" : "lpush";
-    tell_key(t, p.to | EVENT_WROTE, t->a->v[2]);
+    emit_key(t, p.to | EVENT_WROTE, t->a->v[2]);
     t->event = sides && bytes_equal_nocase(t->a->v[3], "left") ? "lpop" : "rpop";
-    tell_key(t, p.from, t->a->v[1]);
+    emit_key(t, p.from, t->a->v[1]);
 }
 
-static void tell_smove(struct told *t)
+static void emit_smove(struct notification *t)
 {
     struct pair p = pair_of(t);
     t->event = "srem";
-    tell_key(t, p.from, t->a->v[1]);
+    emit_key(t, p.from, t->a->v[1]);
     t->event = "sadd";
-    tell_key(t, p.to, t->a->v[2]);
+    emit_key(t, p.to, t->a->v[2]);
 }
 
-static void tell_mpop(struct told *t)
+static void emit_mpop(struct notification *t)
 {
     int64_t keys = 0;
     (void)bytes_to_i64(t->a->v[t->c->first], &keys);
     uint32_t side = (uint32_t)(t->c->first + 1 + keys);
     if (t->class == 'l')
-        t->event = is_said(t->a, side, "left") ? "lpop" : "rpop";
+        t->event = has_arg(t->a, side, "left") ? "lpop" : "rpop";
     else
-        t->event = is_said(t->a, side, "min") ? "zpopmin" : "zpopmax";
-    tell_each(t);
+        t->event = has_arg(t->a, side, "min") ? "zpopmin" : "zpopmax";
+    emit_each(t);
 }
 
-static void tell_zadd(struct told *t)
+static void emit_zadd(struct notification *t)
 {
     long double score;
     for (uint32_t i = 2; i < t->a->count && !bytes_to_double(t->a->v[i], &score); i++)
         if (bytes_equal_nocase(t->a->v[i], "incr")) t->event = "zincr";
-    tell_each(t);
+    emit_each(t);
 }
 
-static void tell_hgetex(struct told *t)
+static void emit_hgetex(struct notification *t)
 {
     t->event = bytes_equal_nocase(t->a->v[2], "persist") ? "hpersist" : "hexpire";
-    tell_each(t);
+    emit_each(t);
 }
 
 /* An event is called as its command is, and is of the class of its type. But for these. */
-static const struct naming {
+static const struct event_rule {
     const char *commands, *event;
     char class;
-    void (*tell)(struct told *t);
-} namings[] = {
+    void (*emit)(struct notification *t);
+} event_rules[] = {
     {" setnx setex psetex getset mset msetnx msetex bitop ", "set"},
     {" incr decr decrby increx ", "incrby"},
     {" bitfield ", "setbit"},
@@ -220,16 +220,16 @@ static const struct naming {
     {" hmset hsetnx hsetex ", "hset"},
     {" hgetdel ", "hdel"},
     {" hexpireat hpexpire hpexpireat ", "hexpire"},
-    {" hgetex ", .tell = tell_hgetex},
+    {" hgetex ", .emit = emit_hgetex},
     {" lpushx ", "lpush"},
     {" rpushx ", "rpush"},
     {" blpop ", "lpop"},
     {" brpop ", "rpop"},
-    {" lmove blmove lmovem rpoplpush brpoplpush ", .tell = tell_lmove},
-    {" lmpop blmpop zmpop bzmpop ", .tell = tell_mpop},
+    {" lmove blmove lmovem rpoplpush brpoplpush ", .emit = emit_lmove},
+    {" lmpop blmpop zmpop bzmpop ", .emit = emit_mpop},
     {" sort ", "sortstore", 'l'},
-    {" smove ", .tell = tell_smove},
-    {" zadd ", .tell = tell_zadd},
+    {" smove ", .emit = emit_smove},
+    {" zadd ", .emit = emit_zadd},
     {" zincrby ", "zincr"},
     {" bzpopmin ", "zpopmin"},
     {" bzpopmax ", "zpopmax"},
@@ -237,8 +237,8 @@ static const struct naming {
     {" georadius georadiusbymember ", "georadiusstore"},
     {" xdelex xackdel ", "xdel"},
     {" pfcount xack xclaim xautoclaim xreadgroup xtrim xgroup-createconsumer ", ""},
-    {" copy move rename ", .tell = tell_carried},
-    {" renamenx ", "rename", .tell = tell_carried},
+    {" copy move rename ", .emit = emit_transfer},
+    {" renamenx ", "rename", .emit = emit_transfer},
 };
 
 static char class_of(const struct command *c)
@@ -250,28 +250,28 @@ static char class_of(const struct command *c)
     return 'g';
 }
 
-static void tell(const struct command *c, struct view *v, const struct cmd_args *a)
+static void emit_events(const struct command *c, struct view *v, const struct cmd_args *a)
 {
     char name[COMMAND_NAME_MAX], word[COMMAND_NAME_MAX + 2];
-    struct naming n = {0};
+    struct event_rule n = {0};
     command_full_name(c, name);
     if (c->parent) name[strlen(c->parent)] = '-';
     snprintf(word, sizeof word, " %s ", name);
-    for (size_t i = 0; i < sizeof namings / sizeof *namings && !n.commands; i++)
-        if (strstr(namings[i].commands, word)) n = namings[i];
-    struct told t = {v, c, a, n.class ? n.class : class_of(c), n.event ? n.event : name};
-    (n.tell ? n.tell : tell_each)(&t);
+    for (size_t i = 0; i < sizeof event_rules / sizeof *event_rules && !n.commands; i++)
+        if (strstr(event_rules[i].commands, word)) n = event_rules[i];
+    struct notification t = {v, c, a, n.class ? n.class : class_of(c), n.event ? n.event : name};
+    (n.emit ? n.emit : emit_each)(&t);
 }
 
-void events_run(const struct command *c, struct view *v, const struct cmd_args *a,
+void notify_run(const struct command *c, struct view *v, const struct cmd_args *a,
                 struct reply *out)
 {
     if (!v->events) return c->fn(v, a, out);
     size_t before = out->out->size;
-    buf_clear(&v->facts);
+    buf_clear(&v->event_facts);
     c->fn(v, a, out);
-    bool tells = v->facts.size && !v->missed && !v->refused && !(c->flags & CMD_INTERNAL);
-    if (tells && !outcome_fails(bytes_of(out->out->data + before, out->out->size - before)))
-        tell(c, v, a);
-    buf_clear(&v->facts);
+    bool emits = v->event_facts.size && !v->missed && !v->refused && !(c->flags & CMD_INTERNAL);
+    if (emits && !reply_is_error(bytes_of(out->out->data + before, out->out->size - before)))
+        emit_events(c, v, a);
+    buf_clear(&v->event_facts);
 }

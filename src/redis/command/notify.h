@@ -8,10 +8,10 @@
 #include "redis/command/contain.h"
 #include "redis/command/message.h"
 
-enum event_fact {
+enum notify_change {
     EVENT_WROTE = 1 << 0,
     EVENT_NEW = 1 << 1,
-    EVENT_GONE = 1 << 2,
+    EVENT_DELETED = 1 << 2,
     EVENT_EXPIRES = 1 << 3,
     EVENT_PERSISTS = 1 << 4,
     EVENT_ABSENT = 1 << 5,   /* it was looked for */
@@ -20,21 +20,21 @@ enum event_fact {
 };
 
 /* The setting's letters as bits, which a view has in `events`. False: there is no such letter. */
-bool events_parse(struct bytes letters, uint16_t *events);
-void events_format(uint16_t events, struct buf *out);
+bool notify_parse_flags(struct bytes letters, uint16_t *events);
+void notify_format_flags(uint16_t events, struct buf *out);
 
 /* False: it tells of a key that this user may not read. */
-bool events_may_hear(const struct user *u, const struct notice *n);
+bool notify_may_receive(const struct user *u, const struct message *n);
 
 /* Tells of one at once, if its class, a letter, is on and somebody listens. */
-void events_tell(struct view *v, char class, const char *name, struct bytes key);
-void events_add(struct view *v, unsigned facts, struct bytes key);
-void events_run(const struct command *c, struct view *v, const struct cmd_args *a,
+void notify_publish(struct view *v, char class, const char *name, struct bytes key);
+void notify_add(struct view *v, unsigned changes, struct bytes key);
+void notify_run(const struct command *c, struct view *v, const struct cmd_args *a,
                 struct reply *out);
 
-static inline void events_note(struct view *v, unsigned facts, struct bytes key)
+static inline void notify_record(struct view *v, unsigned changes, struct bytes key)
 {
-    if (v->events) events_add(v, facts, key);
+    if (v->events) notify_add(v, changes, key);
 }
 
 /* How a command that a client or a script has named is run. */
@@ -43,7 +43,7 @@ static inline void command_run(const struct command *c, struct view *v, const st
 {
     struct reply limited = {out->out, out->version, v};
     size_t memory = v->memory;
-    contain_run(events_run, c, v, a, &limited);
+    contain_run(notify_run, c, v, a, &limited);
     v->memory = memory; /* a command frees its working memory before it returns */
 }
 

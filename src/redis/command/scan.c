@@ -11,9 +11,9 @@
 #define HASH_REST   (48 - SCAN_HASH_BITS) /* bits of the stored hash that no place has */
 #define HASH_MASK   (((uint64_t)1 << SCAN_HASH_BITS) - 1)
 #define SEEK_NS     5000
-#define PLACES_END  ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
+#define CURSOR_END  ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
 
-_Static_assert(PLACES_END == (uint64_t)1 << SCAN_CURSOR_BITS, "a cursor is a place");
+_Static_assert(CURSOR_END == (uint64_t)1 << SCAN_CURSOR_BITS, "a cursor is a place");
 
 /* ---- options and replies ---- */
 
@@ -85,7 +85,7 @@ struct walk {
 };
 
 /* By a transaction that has seen it live, and may keep it. Who names the key waits for that. */
-static bool is_held(const struct view *v, const struct object *o)
+static bool is_read_locked(const struct view *v, const struct object *o)
 {
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
     bool held = v->locks && !v->locking && locks_read_by(v->locks, o->key, o->expire_ms);
@@ -104,7 +104,7 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     uint8_t kind = keys_meta_kind(w->view->db);
 
     if (key.data[2] != kind) {
-        w->jump = scan_slot_place((uint16_t)(slot + (key.data[2] > kind)));
+        w->jump = scan_slot_cursor((uint16_t)(slot + (key.data[2] > kind)));
         return false;
     }
     ASSERT(key.size >= KEYS_META_HEAD);
@@ -112,10 +112,10 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     if (w->view->user && !user_may_read(w->view->user, w->view->db, o.key))
         o = (struct object){0}; /* it counts as work, and as nothing else */
 
-    if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms && !is_held(w->view, &o))
+    if (o.expire_ms >= 0 && o.expire_ms < w->view->now_ms && !is_read_locked(w->view, &o))
         o.type = OBJECT_NONE;
-    uint64_t place = scan_slot_place(slot) | (be64_get(key.data + 1) & HASH48_MASK) >> HASH_REST;
-    w->stopped = !w->each(w->ctx, place, &o);
+    uint64_t cursor = scan_slot_cursor(slot) | (be64_get(key.data + 1) & HASH48_MASK) >> HASH_REST;
+    w->stopped = !w->each(w->ctx, cursor, &o);
     return !w->stopped;
 }
 
@@ -127,7 +127,7 @@ bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *eac
     if (v->mixed && !view_keys(v)) return !v->missed; /* it would pass all others' slots in vain */
 
     keys_slot(&hi, slot_end);
-    while (from < scan_slot_place(slot_end)) {
+    while (from < scan_slot_cursor(slot_end)) {
         keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), v->db,
                        (from & HASH_MASK) << HASH_REST);
         enum view_result r = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, &w);
@@ -186,24 +186,24 @@ struct scan {
     const struct scan_options *options;
     struct reply items;
     size_t count;
-    uint64_t visited, place; /* place: of the last key visited */
+    uint64_t visited, cursor; /* place: of the last key visited */
     uint64_t next;           /* place of the first key not visited */
 };
 
 /* Keys of one place (one hash) are never divided between two calls: a cursor cannot point between
  * them. */
-static bool scan_one(void *ctx, uint64_t place, const struct object *o)
+static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct scan *s = ctx;
-    bool enough = s->visited >= s->options->count || (s->visited && view_is_spent(s->view));
-    if (enough && place != s->place) {
-        s->next = place;
+    bool enough = s->visited >= s->options->count || (s->visited && view_should_yield(s->view));
+    if (enough && cursor != s->cursor) {
+        s->next = cursor;
         return false;
     }
     s->visited++;
-    s->place = place;
+    s->cursor = cursor;
     bool wanted = o->type != OBJECT_NONE && (!s->options->has_type || o->type == s->options->type);
-    if (wanted && scan_finds(s->view, s->options, o->key)) {
+    if (wanted && scan_matches(s->view, s->options, o->key)) {
         reply_bulk(&s->items, o->key);
         s->count++;
     }
@@ -225,11 +225,11 @@ void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
         !slot_is_here(v, cursor >> SCAN_HASH_BITS, out))
         return;
 
-    struct scan s = {v, &options, reply_part(out, &items), .next = scan_slot_place(v->slot_hi)};
+    struct scan s = {v, &options, reply_part(out, &items), .next = scan_slot_cursor(v->slot_hi)};
     if (scan_slots(v, cursor, v->slot_hi, scan_one, &s)) {
         ASSERT(s.next > cursor);
         reply_array(out, 3);
-        reply_i64(out, s.next == PLACES_END ? 0 : (int64_t)s.next);
+        reply_i64(out, s.next == CURSOR_END ? 0 : (int64_t)s.next);
         reply_i64(out, (int64_t)s.visited);
         reply_array(out, s.count);
         reply_append_part(out, &items);
@@ -247,13 +247,13 @@ struct listing {
     bool all; /* expired keys too */
 };
 
-static bool list_one(void *ctx, uint64_t place, const struct object *o)
+static bool list_one(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct listing *l = ctx;
-    (void)place;
+    (void)cursor;
     if (l->count == l->limit) return false;
     if ((o->type != OBJECT_NONE || (l->all && o->key.data)) &&
-        scan_finds(l->view, &l->options, o->key)) {
+        scan_matches(l->view, &l->options, o->key)) {
         reply_bulk(&l->items, o->key);
         l->count++;
     }
@@ -266,7 +266,7 @@ static void list_reply(struct view *v, struct listing *l, uint16_t slot, uint16_
     struct buf items = {0};
     l->view = v;
     l->items = reply_part(out, &items);
-    if (scan_slots(v, scan_slot_place(slot), slot_end, list_one, l)) {
+    if (scan_slots(v, scan_slot_cursor(slot), slot_end, list_one, l)) {
         reply_array(out, l->count);
         reply_append_part(out, &items);
     }
@@ -289,9 +289,9 @@ static bool parse_slot(struct bytes text, uint16_t *slot, struct reply *out)
     return true;
 }
 
-static bool count_one(void *ctx, uint64_t place, const struct object *o)
+static bool count_one(void *ctx, uint64_t cursor, const struct object *o)
 {
-    (void)place;
+    (void)cursor;
     *(int64_t *)ctx += o->key.data != NULL;
     return true;
 }
@@ -299,7 +299,7 @@ static bool count_one(void *ctx, uint64_t place, const struct object *o)
 bool scan_reads_all(const struct view *v)
 {
     const struct user *u = v->user;
-    return !u || (u->selector->of_all & NEED_READ && u->selector->databases >> v->db & 1);
+    return !u || (u->selector->all_keys_access & ACL_ACCESS_READ && u->selector->databases >> v->db & 1);
 }
 
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -308,7 +308,7 @@ void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out
     (void)a;
     if (scan_reads_all(v))
         reply_i64(out, view_keys(v));
-    else if (scan_slots(v, scan_slot_place(v->slot_lo), v->slot_hi, count_one, &count))
+    else if (scan_slots(v, scan_slot_cursor(v->slot_lo), v->slot_hi, count_one, &count))
         reply_i64(out, count);
 }
 
@@ -318,7 +318,7 @@ void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct r
     uint16_t slot;
     int64_t count = 0;
     if (!parse_slot(a->v[2], &slot, out) || !slot_is_here(v, slot, out)) return;
-    if (scan_slots(v, scan_slot_place(slot), (uint16_t)(slot + 1), count_one, &count))
+    if (scan_slots(v, scan_slot_cursor(slot), (uint16_t)(slot + 1), count_one, &count))
         reply_i64(out, count);
 }
 
@@ -336,31 +336,31 @@ void scan_cmd_getkeysinslot(struct view *v, const struct cmd_args *a, struct rep
     list_reply(v, &l, slot, (uint16_t)(slot + 1), out);
 }
 
-#define CENSUS_KEYS 128
+#define EXPIRY_SAMPLE_KEYS 128
 
-struct sampled {
+struct expiry_sample {
     int64_t now_ms, seen, expiring;
     double ttl_ms;
 };
 
-static bool census_one(void *ctx, uint64_t place, const struct object *o)
+static bool expiry_sample_one(void *ctx, uint64_t cursor, const struct object *o)
 {
-    struct sampled *s = ctx;
-    (void)place;
+    struct expiry_sample *s = ctx;
+    (void)cursor;
     s->expiring += o->expire_ms >= 0;
     if (o->expire_ms > s->now_ms) s->ttl_ms += (double)(o->expire_ms - s->now_ms);
-    return ++s->seen < CENSUS_KEYS;
+    return ++s->seen < EXPIRY_SAMPLE_KEYS;
 }
 
 /* SYNOD CENSUS slot -> the group's keys; how many were looked at, from that slot on; how many of
  * them expire; in how many ms. */
-void scan_cmd_census(struct view *v, const struct cmd_args *a, struct reply *out)
+void scan_cmd_expiry_sample(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct sampled s = {v->now_ms};
+    struct expiry_sample s = {v->now_ms};
     uint16_t slot;
     if (!parse_slot(a->v[2], &slot, out) || !slot_is_here(v, slot, out)) return;
-    if (scan_slots(v, scan_slot_place(slot), v->slot_hi, census_one, &s) && s.seen < CENSUS_KEYS)
-        (void)scan_slots(v, scan_slot_place(v->slot_lo), slot, census_one, &s);
+    if (scan_slots(v, scan_slot_cursor(slot), v->slot_hi, expiry_sample_one, &s) && s.seen < EXPIRY_SAMPLE_KEYS)
+        (void)scan_slots(v, scan_slot_cursor(v->slot_lo), slot, expiry_sample_one, &s);
     reply_array(out, 4);
     reply_i64(out, view_keys(v)), reply_i64(out, s.seen), reply_i64(out, s.expiring);
     reply_i64(out, s.expiring ? (int64_t)(s.ttl_ms / (double)s.expiring) : 0);
@@ -378,10 +378,10 @@ struct sample {
 };
 
 /* Reservoir of one: the n-th key replaces the choice with probability 1/n. */
-static bool sample_one(void *ctx, uint64_t place, const struct object *o)
+static bool sample_one(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct sample *s = ctx;
-    if (place >= s->end || s->seen == SAMPLE) return false;
+    if (cursor >= s->end || s->seen == SAMPLE) return false;
     if (o->type == OBJECT_NONE) return true;
     s->seen++;
     if (prng_below(&s->view->random, s->seen) == 0) {
@@ -396,7 +396,7 @@ static bool sample_one(void *ctx, uint64_t place, const struct object *o)
 void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     (void)a;
-    uint64_t lo = scan_slot_place(v->slot_lo), hi = scan_slot_place(v->slot_hi);
+    uint64_t lo = scan_slot_cursor(v->slot_lo), hi = scan_slot_cursor(v->slot_hi);
     uint64_t from = lo + prng_below(&v->random, hi - lo);
     struct sample s = {.view = v, .end = hi};
 

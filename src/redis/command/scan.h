@@ -39,7 +39,7 @@ bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32
 /* Returns true if the name matches the pattern, if there is one. The worst case is charged to the
  * view, which sends a long command to another thread. A view without such a bound, as that of a
  * script, stays on the event loop and is metered instead. */
-static inline bool scan_finds(struct view *v, const struct scan_options *s, struct bytes name)
+static inline bool scan_matches(struct view *v, const struct scan_options *s, struct bytes name)
 {
     if (!s->has_pattern) return true;
     if (!view_work(v, s->pattern.size * name.size)) return false;
@@ -50,14 +50,14 @@ static inline bool scan_finds(struct view *v, const struct scan_options *s, stru
 void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *items);
 
 /* The first place of a slot, which may be SLOT_COUNT: the end. */
-static inline uint64_t scan_slot_place(uint16_t slot)
+static inline uint64_t scan_slot_cursor(uint16_t slot)
 {
     return (uint64_t)slot << SCAN_HASH_BITS;
 }
 
 /* One key of a walk; o->type is OBJECT_NONE if it is expired (a walk passes over such a key, it
  * does not delete it). */
-typedef bool scan_each(void *ctx, uint64_t place, const struct object *o);
+typedef bool scan_each(void *ctx, uint64_t cursor, const struct object *o);
 
 /* Visits the keys from place `from` up to the end of slot `slot_end` - 1, in order, until `each`
  * returns false. False: the view missed. `each` may not write to the view. Work: the keys visited,
@@ -72,7 +72,7 @@ bool scan_reads_all(const struct view *v); /* its user may, in its database */
 
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out);
-void scan_cmd_census(struct view *v, const struct cmd_args *a, struct reply *out);
+void scan_cmd_expiry_sample(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_countkeysinslot(struct view *v, const struct cmd_args *a, struct reply *out);

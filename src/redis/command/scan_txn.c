@@ -17,14 +17,14 @@
 #define ERR_MANY                                                                                   \
     "ERR too many keys for a script or a transaction; nothing was done: send the command by "      \
     "itself"
-#define PLACES_END scan_slot_place(SLOT_COUNT)
+#define CURSOR_END scan_slot_cursor(SLOT_COUNT)
 
 /* Keys as a page has them. */
 struct found {
     struct view *view;
     struct scan_options options;
     struct buf keys;
-    uint64_t count, looked;
+    uint64_t count, visited;
     uint64_t last, next; /* places: of the last key, and where it goes on */
     bool mixed;
 };
@@ -39,57 +39,57 @@ static void found_add(struct found *f, const struct object *o)
 
 static bool found_next(struct reader *r, struct object *o)
 {
-    if (!reader_left(r)) return false;
+    if (!reader_remaining(r)) return false;
     *o = (struct object){.key = reader_blob(r)};
     o->type = reader_u8(r), o->expire_ms = (int64_t)reader_u64(r), o->objid = reader_u64(r);
     o->slot = slot_of(o->key);
     return !r->bad;
 }
 
-static bool look_at(void *ctx, uint64_t place, const struct object *o)
+static bool add_if_matching(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct found *f = ctx;
-    if (place < f->next && scan_finds(f->view, &f->options, o->key)) found_add(f, o);
-    return place < f->next;
+    if (cursor < f->next && scan_matches(f->view, &f->options, o->key)) found_add(f, o);
+    return cursor < f->next;
 }
 
-void walk_page_at(struct buf *out, struct bytes page, uint16_t slot)
+void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot)
 {
     keys_kind(out, slot, KEYS_PAGE);
-    buf_u8(out, walk_page_db(page)), buf_u64(out, scan_slot_place(slot));
-    buf_append_bytes(out, keys_user(page, WALK_PAGE_HEAD));
+    buf_u8(out, scan_txn_page_db(page)), buf_u64(out, scan_slot_cursor(slot));
+    buf_append_bytes(out, keys_suffix(page, SCAN_TXN_PAGE_HEAD));
 }
 
 /* ---- at a leader ---- */
 
-static bool fill_page(void *ctx, uint64_t place, const struct object *o)
+static bool fill_page(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct found *f = ctx;
     bool full = f->count >= PAGE_KEYS || f->keys.size > PAGE_BYTES || f->view->work > PAGE_NS;
-    if (full && f->looked && place != f->last) return f->next = place, false;
-    f->last = place;
-    f->looked++;
-    return look_at(f, place, o);
+    if (full && f->visited && cursor != f->last) return f->next = cursor, false;
+    f->last = cursor;
+    f->visited++;
+    return add_if_matching(f, cursor, o);
 }
 
-bool walk_page(struct view *v, struct bytes key, struct buf *out)
+bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out)
 {
-    struct reader r = reader_of(keys_user(key, 4));
-    struct found f = {v, .next = scan_slot_place(v->slot_hi)};
+    struct reader r = reader_of(keys_suffix(key, 4));
+    struct found f = {v, .next = scan_slot_cursor(v->slot_hi)};
     struct buf page = {0};
-    uint64_t place = reader_u64(&r);
-    bool counts = !reader_left(&r);
+    uint64_t cursor = reader_u64(&r);
+    bool counts = !reader_remaining(&r);
     f.options = (struct scan_options){.pattern = reader_blob(&r), .has_pattern = true};
     v->work_max = WORK_MAX;
     /* A count is of the whole group, so that must begin where the one before has ended. */
-    uint64_t first = scan_slot_place(v->slot_lo);
-    if (counts ? place != first : place < first || place >= f.next)
-        return view_refuse(v, VIEW_FOREIGN), false;
-    if (counts || scan_slots(v, place, v->slot_hi, fill_page, &f)) {
-        buf_u64(&page, f.next), buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.looked),
+    uint64_t first = scan_slot_cursor(v->slot_lo);
+    if (counts ? cursor != first : cursor < first || cursor >= f.next)
+        return view_refuse(v, VIEW_CROSS_GROUP), false;
+    if (counts || scan_slots(v, cursor, v->slot_hi, fill_page, &f)) {
+        buf_u64(&page, f.next), buf_u64(&page, counts ? (uint64_t)view_keys(v) : f.visited),
             buf_u8(&page, v->mixed);
         buf_append_bytes(&page, buf_bytes(&f.keys));
-        rows_encode_one(key, buf_bytes(&page), out);
+        remote_rows_encode_one(key, buf_bytes(&page), out);
     }
     buf_deinit(&page), buf_deinit(&f.keys);
     return !v->missed;
@@ -105,14 +105,14 @@ static enum view_result no_rows(void *ctx, struct bytes lo, struct bytes hi, boo
 }
 
 /* What the transaction itself has written, from there to f->next. */
-static void add_own(struct found *f, uint64_t from)
+static void add_own_writes(struct found *f, uint64_t from)
 {
     struct view *v = f->view;
     struct view_source source = v->source;
     const struct user *user = v->user;
     uint64_t work_max = v->work_max;
     v->source.range = no_rows, v->user = NULL, v->work_max = v->work + WORK_MAX;
-    (void)scan_slots(v, from, (uint16_t)(((f->next - 1) >> SCAN_HASH_BITS) + 1), look_at, f);
+    (void)scan_slots(v, from, (uint16_t)(((f->next - 1) >> SCAN_HASH_BITS) + 1), add_if_matching, f);
     v->source = source, v->user = user, v->work_max = work_max;
 }
 
@@ -122,15 +122,15 @@ static bool open_page(struct found *f, struct reader *keys)
     struct buf key = {0};
     struct bytes page;
     uint64_t from = f->next;
-    if (from >= PLACES_END) return false;
+    if (from >= CURSOR_END) return false;
     keys_kind(&key, (uint16_t)(from >> SCAN_HASH_BITS), KEYS_PAGE);
     buf_u8(&key, f->view->db), buf_u64(&key, from);
     if (f->options.has_pattern) buf_blob(&key, f->options.pattern);
     (void)view_get(f->view, buf_bytes(&key), &page);
     buf_deinit(&key);
     *keys = reader_of(page);
-    f->next = reader_u64(keys), f->looked += reader_u64(keys), f->mixed |= reader_u8(keys);
-    return f->next > from && f->next <= PLACES_END;
+    f->next = reader_u64(keys), f->visited += reader_u64(keys), f->mixed |= reader_u8(keys);
+    return f->next > from && f->next <= CURSOR_END;
 }
 
 /* The same, and they are added. */
@@ -146,7 +146,7 @@ static bool read_page(struct found *f)
         if (!view_has_written(v, buf_bytes(&key))) found_add(f, &o);
     }
     buf_deinit(&key);
-    if (f->options.has_pattern) add_own(f, from);
+    if (f->options.has_pattern) add_own_writes(f, from);
     return !v->missed;
 }
 
@@ -156,14 +156,14 @@ static bool read_all(struct found *f, struct reply *out)
 {
     struct found skim = {f->view, f->options};
     size_t size = f->keys.size;
-    for (struct reader r; size <= FOUND_MAX && open_page(&skim, &r);) size += reader_left(&r);
+    for (struct reader r; size <= FOUND_MAX && open_page(&skim, &r);) size += reader_remaining(&r);
     if (size > FOUND_MAX) return reply_error(out, ERR_MANY), false;
     for (f->next = 0; read_page(f);) continue;
     return !f->view->missed;
 }
 
 /* How many of what was found the asker is shown; of these, those in [from, to) are appended. */
-static size_t show(const struct found *f, size_t from, size_t to, struct reply *out)
+static size_t reply_visible(const struct found *f, size_t from, size_t to, struct reply *out)
 {
     const struct view *v = f->view;
     size_t count = 0;
@@ -178,16 +178,16 @@ static size_t show(const struct found *f, size_t from, size_t to, struct reply *
     return count;
 }
 
-static void show_all(const struct found *f, struct reply *out)
+static void reply_all_visible(const struct found *f, struct reply *out)
 {
-    reply_array(out, show(f, 0, 0, out));
-    (void)show(f, 0, SIZE_MAX, out);
+    reply_array(out, reply_visible(f, 0, 0, out));
+    (void)reply_visible(f, 0, SIZE_MAX, out);
 }
 
 static void keys(struct found *f, struct bytes pattern, struct reply *out)
 {
     f->options.pattern = pattern;
-    if (read_all(f, out)) show_all(f, out);
+    if (read_all(f, out)) reply_all_visible(f, out);
 }
 
 static void scan(struct found *f, const struct cmd_args *a, struct reply *out)
@@ -197,10 +197,10 @@ static void scan(struct found *f, const struct cmd_args *a, struct reply *out)
         !scan_options_parse(o, a, 2, OBJECT_NONE, out))
         return;
     if (!o->has_pattern) o->pattern = BYTES("*"), o->has_pattern = true;
-    while (f->looked <= o->count && read_page(f)) continue;
+    while (f->visited <= o->count && read_page(f)) continue;
     reply_array(out, 2);
-    reply_bulk_i64(out, (int64_t)(f->next % PLACES_END));
-    show_all(f, out);
+    reply_bulk_i64(out, (int64_t)(f->next % CURSOR_END));
+    reply_all_visible(f, out);
 }
 
 static void dbsize(struct found *f, struct reply *out)
@@ -208,8 +208,8 @@ static void dbsize(struct found *f, struct reply *out)
     struct view *v = f->view;
     f->options.has_pattern = !scan_reads_all(v);
     if (!read_all(f, out)) return;
-    if (f->options.has_pattern) return reply_i64(out, (int64_t)show(f, 0, 0, out));
-    int64_t count = (int64_t)f->looked;
+    if (f->options.has_pattern) return reply_i64(out, (int64_t)reply_visible(f, 0, 0, out));
+    int64_t count = (int64_t)f->visited;
     struct reader r = reader_of(buf_bytes(&v->effects));
     for (struct effect e; effects_next(&r, &e) == 1;)
         if (e.op == EFFECT_COUNT && e.db == v->db) count += e.delta;
@@ -221,10 +221,10 @@ static void randomkey(struct found *f, struct reply *out)
 {
     struct prng *random = &f->view->random;
     for (int round = 0; round < 2; round++) {
-        f->next = round ? 0 : prng_below(random, PLACES_END);
+        f->next = round ? 0 : prng_below(random, CURSOR_END);
         for (; read_page(f); buf_clear(&f->keys)) {
-            size_t count = show(f, 0, 0, out), at = count ? prng_below(random, count) : 0;
-            if (show(f, at, at + 1, out)) return;
+            size_t count = reply_visible(f, 0, 0, out), at = count ? prng_below(random, count) : 0;
+            if (reply_visible(f, at, at + 1, out)) return;
         }
     }
     reply_nil(out);
@@ -267,27 +267,27 @@ static void flush(struct found *f, bool all, struct reply *out)
         if (!o.type) o.type = OBJECT_STRING; /* it has expired, and is still there */
         object_delete(v, &o);
     }
-    buf_clear(&v->facts); /* a flush has no events */
+    buf_clear(&v->event_facts); /* a flush has no events */
     reply_ok(out);
 }
 
-void walk_run(const struct command *c, struct view *v, const struct cmd_args *a, struct reply *out)
+void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct found f = {v, .options = {.pattern = BYTES("*"), .has_pattern = true}};
     uint8_t db = v->db;
-    if (!view_coordinates(v)) return;
+    if (!view_require_coordinator(v)) return;
     if (v->interactive)
         return reply_errorf(out,
                             "ERR '%s' is not allowed between BEGIN and COMMIT: all writers would "
                             "wait for this client",
                             c->name);
-    switch (c->spread) {
-    case CMD_SPREAD_CONCAT: keys(&f, a->v[1], out); break;
-    case CMD_SPREAD_CURSOR: scan(&f, a, out); break;
-    case CMD_SPREAD_SUM: dbsize(&f, out); break;
-    case CMD_SPREAD_ANY: randomkey(&f, out); break;
+    switch (c->fanout) {
+    case CMD_FANOUT_CONCAT: keys(&f, a->v[1], out); break;
+    case CMD_FANOUT_CURSOR: scan(&f, a, out); break;
+    case CMD_FANOUT_SUM: dbsize(&f, out); break;
+    case CMD_FANOUT_ANY: randomkey(&f, out); break;
     default:
-        if (database_flush_parse(a, out)) flush(&f, c->spread == CMD_SPREAD_OK, out);
+        if (database_flush_parse(a, out)) flush(&f, c->fanout == CMD_FANOUT_OK, out);
     }
     v->db = db;
     buf_deinit(&f.keys);

@@ -14,37 +14,37 @@
 #include "redis/command/notify.h"
 #include "shard/key_layout.h"
 
-#define WALK_PAGE_HEAD 12
+#define SCAN_TXN_PAGE_HEAD 12
 
 /* Is it one of those? */
-static inline bool walk_takes(const struct command *c)
+static inline bool scan_txn_accepts(const struct command *c)
 {
-    return c->spread && c->fn && !(c->flags & CMD_INTERNAL);
+    return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);
 }
-void walk_run(const struct command *c, struct view *v, const struct cmd_args *a, struct reply *out);
+void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a, struct reply *out);
 /* How any command of a script, or of MULTI, is run. */
 static inline void command_run_inner(const struct command *c, struct view *v,
                                      const struct cmd_args *a, struct reply *out)
 {
-    c->spread ? contain_run(walk_run, c, v, a, out) : command_run(c, v, a, out);
+    c->fanout ? contain_run(scan_txn_run, c, v, a, out) : command_run(c, v, a, out);
 }
 
-static inline bool walk_is_page(struct bytes key)
+static inline bool scan_txn_is_page(struct bytes key)
 {
-    return key.size >= WALK_PAGE_HEAD && key.data[2] == KEYS_PAGE;
+    return key.size >= SCAN_TXN_PAGE_HEAD && key.data[2] == KEYS_PAGE;
 }
-static inline uint8_t walk_page_db(struct bytes key)
+static inline uint8_t scan_txn_page_db(struct bytes key)
 {
     return key.data[3];
 }
-static inline bool walk_is_first(struct bytes key)
+static inline bool scan_txn_is_first_page(struct bytes key)
 {
-    return walk_is_page(key) && !be64_get(key.data + 4);
+    return scan_txn_is_page(key) && !be64_get(key.data + 4);
 }
 /* The key of the page like this one that begins with the slot. */
-void walk_page_at(struct buf *out, struct bytes page, uint16_t slot);
+void scan_txn_page_at(struct buf *out, struct bytes page, uint16_t slot);
 /* At the leader, in the page's database: appends it as a row (shard/remote_rows.h). False: the view
  * missed. */
-bool walk_page(struct view *v, struct bytes key, struct buf *out);
+bool scan_txn_build_page(struct view *v, struct bytes key, struct buf *out);
 
 #endif

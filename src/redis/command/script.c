@@ -30,30 +30,30 @@ static void in_item(void *ctx, const struct command *c, const struct cmd_args *a
 {
     uint32_t *flags = ctx;
     (void)a;
-    *flags |= c->flags | (c->spread ? CMD_WALK : 0);
+    *flags |= c->flags | (c->fanout ? CMD_SCANS_KEYSPACE : 0);
 }
 
 static uint32_t flags_in(const struct command *c, const struct cmd_args *a)
 {
     struct cmd_args request;
     uint32_t flags = 0;
-    c = once_request(c, a, &request);
+    c = idempotency_unwrap(c, a, &request);
     if (c->fn != multi_exec) return c->flags;
     multi_commands(&request, in_item, &flags);
     return flags;
 }
 
-bool script_walks(const struct command *c, const struct cmd_args *a)
+bool script_scans_keyspace(const struct command *c, const struct cmd_args *a)
 {
-    return flags_in(c, a) & CMD_WALK;
+    return flags_in(c, a) & CMD_SCANS_KEYSPACE;
 }
 
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a)
 {
-    return flags_in(c, a) & (CMD_SCRIPT | CMD_PUBLISH | CMD_WALK);
+    return flags_in(c, a) & (CMD_SCRIPT | CMD_PUBLISH | CMD_SCANS_KEYSPACE);
 }
 
-bool script_is_in(const struct command *c, const struct cmd_args *a)
+bool script_is_contained_in(const struct command *c, const struct cmd_args *a)
 {
     return flags_in(c, a) & CMD_SCRIPT;
 }
@@ -187,7 +187,7 @@ bool script_rows_delete(struct view *v, uint8_t kind)
     struct buf keys = {0};
     bool all = script_rows(v, kind, note_key, &keys);
     struct reader r = reader_of(buf_bytes(&keys));
-    while (all && reader_left(&r)) view_del(v, reader_blob(&r));
+    while (all && reader_remaining(&r)) view_del(v, reader_blob(&r));
     buf_deinit(&keys);
     return all;
 }
@@ -209,7 +209,7 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
     }
     if (body.size > SCRIPT_CODE_MAX) {
         reply_errorf(out, "ERR a script has at most %u KiB", SCRIPT_CODE_MAX >> 10);
-    } else if (!v->scripts || !v->scripts->compiles(v->scripts, body, &error)) {
+    } else if (!v->scripts || !v->scripts->compile(v->scripts, body, &error)) {
         buf_u8(&error, 0);
         reply_error(out, (const char *)error.data);
     } else if (found == VIEW_ABSENT && counts.scripts + body.size > SCRIPT_ROWS_MAX) {
@@ -240,7 +240,7 @@ static void exists(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_deinit(&key);
 }
 
-bool script_flush_checks(const struct cmd_args *a, struct reply *out, const char *error)
+bool script_check_flush_args(const struct cmd_args *a, struct reply *out, const char *error)
 {
     bool good = a->count == 2 || (a->count == 3 && (bytes_equal_nocase(a->v[2], "sync") ||
                                                     bytes_equal_nocase(a->v[2], "async")));
@@ -251,7 +251,7 @@ bool script_flush_checks(const struct cmd_args *a, struct reply *out, const char
 static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct script_counts counts;
-    if (!script_flush_checks(a, out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option")) return;
+    if (!script_check_flush_args(a, out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option")) return;
     if (!script_counts_get(v, &counts) || !script_rows_delete(v, 's')) return;
     if (counts.scripts) {
         counts.scripts = 0;
@@ -279,13 +279,13 @@ static void body_of(struct view *v, const struct cmd_args *a, struct reply *out)
 #define RUN(name, flags, since, fn, summary, what, ...)                                            \
     {                                                                                              \
         name, NULL, -3, CMD_SCRIPT | CMD_NUMKEYS | CMD_NOSCRIPT | (flags), 2, 0, 1,                \
-            CMD_SPREAD_NONE, fn, "scripting", since, "Depends on the script that is executed",     \
+            CMD_FANOUT_NONE, fn, "scripting", since, "Depends on the script that is executed",     \
             summary, what " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__                  \
     }
 #define WRITES (CMD_WRITE | CMD_DENYOOM)
 #define SUB(parent, name, arity, flags, since, complexity, fn, summary, syntax, ...)               \
     {                                                                                              \
-        name, parent, arity, CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_SPREAD_NONE, fn, "scripting",    \
+        name, parent, arity, CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_FANOUT_NONE, fn, "scripting",    \
             since, complexity, summary, syntax, __VA_ARGS__                                        \
     }
 
@@ -302,7 +302,7 @@ const struct command script_commands[] = {
         .kind = CMD_IS_FCALL),
     RUN("fcall_ro", CMD_READONLY, "7.0.0", fcall_ro, "The same, of a function that only reads",
         "function", .kind = CMD_IS_FCALL),
-    {"script", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_SPREAD_NONE, NULL, "scripting",
+    {"script", NULL, -2, CMD_CONTAINER | CMD_NOSCRIPT, 0, 0, 0, CMD_FANOUT_NONE, NULL, "scripting",
      "2.6.0", "Depends on subcommand", "A container for commands about scripts", ""},
     SUB("script", "exists", -3, CMD_SYSTEM | CMD_READONLY, "2.6.0",
         "O(N) where N is the number of scripts", exists,
@@ -319,6 +319,6 @@ const struct command script_commands[] = {
         "O(N) where N is the length of the script", load,
         "Keeps a script for EVALSHA, on all nodes and for good", "script"),
     {"script", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_SYSTEM | CMD_READONLY, 0, 0, 0,
-     CMD_SPREAD_NONE, body_of, "cluster", "synod 0.1", "O(1)", "The body of a script", ""},
+     CMD_FANOUT_NONE, body_of, "cluster", "synod 0.1", "O(1)", "The body of a script", ""},
 };
 const size_t script_command_count = sizeof script_commands / sizeof *script_commands;

@@ -49,30 +49,30 @@ struct script_call {
 struct script_runner {
     void (*run)(struct script_runner *r, struct view *v, const struct script_call *call,
                 struct reply *out);
-    bool (*compiles)(struct script_runner *r, struct bytes code, struct buf *error);
-    bool (*describes)(struct script_runner *r, struct view *v, struct bytes code,
+    bool (*compile)(struct script_runner *r, struct bytes code, struct buf *error);
+    bool (*describe)(struct script_runner *r, struct view *v, struct bytes code,
                       struct buf *functions, struct buf *error);
 };
 
 /* The first line "#!engine option=value ...", and what follows it from its line feed on. */
-struct script_head {
-    bool there;
+struct shebang {
+    bool present;
     struct bytes engine, name, body;
     uint8_t flags;
 };
 /* Of a script, which need not have one; of a library. False: an error's text. */
-bool script_head_of_script(struct bytes code, struct script_head *h, struct buf *error);
-bool script_head_of_library(struct bytes code, struct script_head *h, struct buf *error);
-bool script_name_sound(struct bytes name);
+bool shebang_parse_script(struct bytes code, struct shebang *h, struct buf *error);
+bool shebang_parse_library(struct bytes code, struct shebang *h, struct buf *error);
+bool script_name_valid(struct bytes name);
 
 /* Does a command run a script, behind its token or in its transaction? */
-bool script_is_in(const struct command *c, const struct cmd_args *a);
+bool script_is_contained_in(const struct command *c, const struct cmd_args *a);
 /* The same, or publishes: it has something to do although it names no key. */
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a);
-bool script_walks(const struct command *c,
+bool script_scans_keyspace(const struct command *c,
                   const struct cmd_args *a); /* a command of its MULTI does */
 /* Is it EVAL, FCALL, ...: where numkeys stands at argument 2? */
-static inline bool script_is(const struct command *c)
+static inline bool command_is_script(const struct command *c)
 {
     return c->flags & CMD_SCRIPT;
 }
@@ -107,7 +107,7 @@ bool script_rows(struct view *v, uint8_t kind, view_each *each, void *ctx);
 /* Deletes them all. False: missed. */
 bool script_rows_delete(struct view *v, uint8_t kind);
 /* FLUSH with SYNC, ASYNC or nothing behind it; else false, and the error. */
-bool script_flush_checks(const struct cmd_args *a, struct reply *out, const char *error);
+bool script_check_flush_args(const struct cmd_args *a, struct reply *out, const char *error);
 
 /* function_dump.c: the payload of FUNCTION DUMP, as Redis writes it; and back. */
 void function_dump_begin(struct buf *out);

@@ -13,7 +13,7 @@ uint8_t script_flag_named(struct bytes name)
     return 0;
 }
 
-bool script_name_sound(struct bytes name)
+bool script_name_valid(struct bytes name)
 {
     for (size_t i = 0; i < name.size; i++) {
         uint8_t c = name.data[i];
@@ -54,22 +54,22 @@ static void put_error(struct buf *error, const char *text, struct bytes word)
 }
 
 /* Splits the first line off. False: there is none. */
-static bool split(struct bytes code, struct bytes *line, struct script_head *h)
+static bool split(struct bytes code, struct bytes *line, struct shebang *h)
 {
-    *h = (struct script_head){.body = code};
+    *h = (struct shebang){.body = code};
     if (code.size < 2 || code.data[0] != '#' || code.data[1] != '!') return false;
     const uint8_t *end = memchr(code.data, '\n', code.size);
     if (!end) return false;
     size_t size = (size_t)(end - code.data);
     *line = bytes_of(code.data + 2, size - 2);
-    h->there = true;
+    h->present = true;
     h->body = bytes_of(end, code.size - size);
     h->engine = bytes_of(line->data, 0);
     if (!is_blank(line->data[0])) (void)next_word(line, &h->engine);
     return true;
 }
 
-static bool take_flags(struct bytes list, struct script_head *h, struct buf *error)
+static bool take_flags(struct bytes list, struct shebang *h, struct buf *error)
 {
     while (list.size) {
         const uint8_t *comma = memchr(list.data, ',', list.size);
@@ -87,7 +87,7 @@ static bool take_flags(struct bytes list, struct script_head *h, struct buf *err
     return true;
 }
 
-bool script_head_of_script(struct bytes code, struct script_head *h, struct buf *error)
+bool shebang_parse_script(struct bytes code, struct shebang *h, struct buf *error)
 {
     struct bytes line, word, value;
     if (!split(code, &line, h)) {
@@ -109,7 +109,7 @@ bool script_head_of_script(struct bytes code, struct script_head *h, struct buf 
     return true;
 }
 
-bool script_head_of_library(struct bytes code, struct script_head *h, struct buf *error)
+bool shebang_parse_library(struct bytes code, struct shebang *h, struct buf *error)
 {
     struct bytes line, word;
     const char *wrong = NULL;
@@ -119,7 +119,7 @@ bool script_head_of_library(struct bytes code, struct script_head *h, struct buf
         while (!wrong && next_word(&line, &word)) {
             if (h->name.data || !option(word, "name", &h->name)) {
                 put_error(error,
-                          bytes_begins(word, "name=")
+                          bytes_starts_with(word, "name=")
                               ? "ERR Invalid metadata value, name argument was given "
                                 "multiple times"
                               : "ERR Invalid metadata value given: %.*s",
@@ -130,7 +130,7 @@ bool script_head_of_library(struct bytes code, struct script_head *h, struct buf
         if (bytes_glob(BYTES("\"*\""), h->name, false))
             h->name = bytes_of(h->name.data + 1, h->name.size - 2);
         if (!wrong && !h->name.data) wrong = "ERR Library name was not given";
-        if (!wrong && !script_name_sound(h->name)) wrong = FUNCTION_NO_NAME;
+        if (!wrong && !script_name_valid(h->name)) wrong = FUNCTION_NO_NAME;
     }
     if (wrong) {
         buf_append_bytes(error, bytes_str(wrong));

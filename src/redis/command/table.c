@@ -8,7 +8,7 @@
 
 #define NAME_MAX_BYTES 40 /* no name is longer, "parent|name" included (a test checks) */
 
-const struct command_rows command_table[COMMAND_ROWS] = {
+const struct command_rows command_table[COMMAND_TABLE_COUNT] = {
     {strings_commands, &strings_command_count},
     {hashes_commands, &hashes_command_count},
     {keys_commands, &keys_command_count},
@@ -68,7 +68,7 @@ __attribute__((constructor)) static void index_rows(void)
 {
     char name[COMMAND_NAME_MAX];
     ASSERT(command_rows() < INDEX_SLOTS / 2);
-    for (size_t t = 0; t < COMMAND_ROWS; t++)
+    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++)
         for (size_t i = 0; i < *command_table[t].count; i++) {
             command_full_name(&command_table[t].row[i], name);
             ASSERT(!*slot_named(name));
@@ -111,7 +111,7 @@ const struct command *command_find(const struct cmd_args *a, bool *container)
 size_t command_rows(void)
 {
     size_t count = 0;
-    for (size_t t = 0; t < COMMAND_ROWS; t++) count += *command_table[t].count;
+    for (size_t t = 0; t < COMMAND_TABLE_COUNT; t++) count += *command_table[t].count;
     return count;
 }
 
@@ -119,7 +119,7 @@ size_t command_index(const struct command *c)
 {
     size_t before = 0;
     for (const struct command_rows *t = command_table;; before += *t++->count) {
-        ASSERT(t < command_table + COMMAND_ROWS);
+        ASSERT(t < command_table + COMMAND_TABLE_COUNT);
         if (c >= t->row && c < t->row + *t->count) return before + (size_t)(c - t->row);
     }
 }
@@ -158,9 +158,9 @@ bool command_check_keys(const struct command *c, const struct cmd_args *a, struc
 
 /* What of a word fits in Redis's message: at most `most` bytes, up to a NUL (its words are C
  * strings there). */
-static int shown(struct bytes word, size_t most)
+static int shown_size(struct bytes word, size_t limit)
 {
-    size_t size = word.size < most ? word.size : most;
+    size_t size = word.size < limit ? word.size : limit;
     const uint8_t *nul = size ? memchr(word.data, 0, size) : NULL;
     return (int)(nul ? (size_t)(nul - word.data) : size);
 }
@@ -174,17 +174,17 @@ void command_unknown(const struct cmd_args *a, struct reply *out)
 
     ASSERT(!hidden || (hidden->flags & CMD_INTERNAL));
     if (container) {
-        buf_printf(&text, "ERR unknown subcommand '%.*s'. Try ", shown(v[1], 128),
+        buf_printf(&text, "ERR unknown subcommand '%.*s'. Try ", shown_size(v[1], 128),
                    (const char *)v[1].data);
         for (size_t i = 0; i < v[0].size; i++) buf_u8(&text, (uint8_t)toupper(v[0].data[i]));
         buf_printf(&text, " HELP.");
     } else {
         buf_printf(&text,
-                   "ERR unknown command '%.*s', with args beginning with: ", shown(v[0], 128),
+                   "ERR unknown command '%.*s', with args beginning with: ", shown_size(v[0], 128),
                    (const char *)v[0].data);
         size_t start = text.size;
         for (uint32_t i = 1; i < a->count && text.size - start < 128; i++)
-            buf_printf(&text, "'%.*s' ", shown(v[i], 128 - (text.size - start)),
+            buf_printf(&text, "'%.*s' ", shown_size(v[i], 128 - (text.size - start)),
                        (const char *)v[i].data);
     }
     buf_u8(&text, 0);

@@ -5,39 +5,39 @@
 
 #define HEADS_SPARE 64 /* they seldom grow by more */
 
-static void open(struct view *v, struct collection *c)
+static void decode_heads(struct view *v, struct collection *c)
 {
     c->heads = buf_copy(c->o.string);
-    c->o.string = c->was.string = (struct bytes){0};
+    c->o.string = c->original.string = (struct bytes){0};
     struct reader r = reader_of(buf_bytes(&c->heads));
-    c->rows = (struct elements_rows){.view = v, .slot = c->o.slot, .objid = c->o.objid};
-    (void)elements_allocates(&c->rows, c->heads.size); /* if refused, the next read fails */
-    if (reader_left(&r))
-        c->rows.last = reader_varint(&r);
+    c->rows = (struct counted_map_rows){.view = v, .slot = c->o.slot, .objid = c->o.objid};
+    (void)counted_map_allocates(&c->rows, c->heads.size); /* if refused, the next read fails */
+    if (reader_remaining(&r))
+        c->rows.last_id = reader_varint(&r);
     else if (v->run_id_start)
-        c->rows.last = v->run_id_start;
+        c->rows.last_id = v->run_id_start;
     for (unsigned i = 0; i < COLLECTION_MAPS; i++) {
-        c->map[i] = (struct elements){.rows = &c->rows};
-        if (!reader_left(&r)) continue;
-        bool sound = elements_get(&c->map[i], &c->rows, &r);
-        ASSERT(sound); /* the engine checks its checksums */
+        c->map[i] = (struct counted_map){.rows = &c->rows};
+        if (!reader_remaining(&r)) continue;
+        bool valid = counted_map_decode(&c->map[i], &c->rows, &r);
+        ASSERT(valid); /* the engine checks its checksums */
     }
 }
 
-void collection_of(struct view *v, const struct object *o, struct collection *c)
+void collection_open(struct view *v, const struct object *o, struct collection *c)
 {
-    c->was = c->o = *o;
+    c->original = c->o = *o;
     c->replaces = false;
-    open(v, c);
+    decode_heads(v, c);
 }
 
 void collection_new(struct view *v, const struct object *o, uint8_t type, struct collection *c)
 {
-    c->was = *o;
+    c->original = *o;
     c->replaces = o->type != OBJECT_NONE;
     c->o = (struct object){
         .maps = true, .type = type, .slot = o->slot, .key = o->key, .expire_ms = -1};
-    open(v, c);
+    decode_heads(v, c);
 }
 
 bool collection_get(struct view *v, struct bytes key, uint8_t type, struct collection *c,
@@ -48,7 +48,7 @@ bool collection_get(struct view *v, struct bytes key, uint8_t type, struct colle
     if (o.type == OBJECT_NONE)
         collection_new(v, &o, type, c);
     else
-        collection_of(v, &o, c);
+        collection_open(v, &o, c);
     return true;
 }
 
@@ -56,22 +56,22 @@ static void write_heads(struct collection *c)
 {
     struct buf heads = {0};
     if (c->o.count == 0) {
-        object_delete(c->rows.view, &c->was);
+        object_delete(c->rows.view, &c->original);
         return;
     }
     (void)buf_reserve(&heads, c->heads.size + HEADS_SPARE);
-    buf_varint(&heads, c->rows.last);
-    for (unsigned i = 0; i < collection_maps(c->o.type); i++) elements_put(&c->map[i], &heads);
+    buf_varint(&heads, c->rows.last_id);
+    for (unsigned i = 0; i < collection_maps(c->o.type); i++) counted_map_encode(&c->map[i], &heads);
     c->o.string = buf_bytes(&heads);
     if (!bytes_equal(c->o.string, buf_bytes(&c->heads)))
-        object_put_collection(c->rows.view, &c->was, &c->o);
+        object_put_collection(c->rows.view, &c->original, &c->o);
     buf_deinit(&heads);
 }
 
 /* Nodes below ELEMENTS_LONG_ID_LEVEL would misread a long run id. */
-static bool ids_are_writable(const struct elements_rows *rows)
+static bool ids_are_writable(const struct counted_map_rows *rows)
 {
-    return rows->last <= ELEMENTS_SHORT_ID_MAX || rows->view->level >= ELEMENTS_LONG_ID_LEVEL ||
+    return rows->last_id <= COUNTED_MAP_SHORT_ID_MAX || rows->view->cluster_version >= COUNTED_MAP_LONG_ID_VERSION ||
            MUTANT(MUTANT_RUN_ID_UNGATED);
 }
 
@@ -79,19 +79,19 @@ void collection_end(struct collection *c)
 {
     bool changed = c->replaces || c->rows.changed.count;
     for (unsigned i = 0; i < COLLECTION_MAPS; i++)
-        changed |= c->map[i].own.data && c->map[i].root.data == c->map[i].own.data;
+        changed |= c->map[i].copy.data && c->map[i].root.data == c->map[i].copy.data;
     if (!c->rows.view->missed && changed && !ids_are_writable(&c->rows))
         view_refuse(c->rows.view, VIEW_NO_RUN_IDS);
     if (!c->rows.view->missed && changed) {
         c->o.count = collection_count(c);
-        if (c->o.count) elements_write(&c->rows);
-        if (c->was.type && !c->replaces) events_note(c->rows.view, EVENT_WROTE, c->o.key);
+        if (c->o.count) counted_map_write(&c->rows);
+        if (c->original.type && !c->replaces) notify_record(c->rows.view, EVENT_WROTE, c->o.key);
         c->o.objid = c->rows.objid;
         write_heads(c);
     }
     buf_deinit(&c->heads);
-    for (unsigned i = 0; i < COLLECTION_MAPS; i++) elements_deinit(&c->map[i]);
-    elements_rows_deinit(&c->rows);
+    for (unsigned i = 0; i < COLLECTION_MAPS; i++) counted_map_deinit(&c->map[i]);
+    counted_map_rows_deinit(&c->rows);
 }
 
 /* ---- measuring ---- */
@@ -114,15 +114,15 @@ static uint64_t bytes_of_rows(struct view *v, const struct object *o)
 }
 
 /* Each sample stands for an equal share of the entries, and is taken from the middle of it. */
-static uint64_t estimate_rows(struct elements *e, uint64_t samples)
+static uint64_t estimate_rows(struct counted_map *e, uint64_t samples)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     double sum = 0;
     if (!e->depth) return 0;
     if (samples > e->count) samples = e->count;
     double share = (double)e->count / (double)samples;
     for (uint64_t i = 0; i < samples; i++) {
-        if (!elements_at(e, (uint64_t)(((double)i + 0.5) * share), &p)) return 0;
+        if (!counted_map_at(e, (uint64_t)(((double)i + 0.5) * share), &p)) return 0;
         double size = (double)(varint_size(p.key.size) + p.key.size + varint_size(p.value.size) +
                                p.value.size);
         double part_of_run = size / (double)p.level[e->depth].run.size;
@@ -137,7 +137,7 @@ uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t sampl
     uint64_t bytes = o->string.size;
     if (!o->objid) return bytes;
     if (samples == 0 || samples >= o->count) return bytes + bytes_of_rows(v, o);
-    collection_of(v, o, &c);
+    collection_open(v, o, &c);
     for (unsigned i = 0; i < collection_maps(o->type); i++)
         bytes += estimate_rows(&c.map[i], samples);
     collection_end(&c);
@@ -155,7 +155,7 @@ static bool measure_row(void *ctx, struct bytes key, struct bytes value)
 
 static bool copy_row(void *ctx, struct bytes key, struct bytes value)
 {
-    buf_blob(ctx, keys_user(key, KEYS_SUB_HEAD));
+    buf_blob(ctx, keys_suffix(key, KEYS_SUB_HEAD));
     buf_blob(ctx, value);
     return true;
 }
@@ -198,7 +198,7 @@ bool collection_copy(struct view *v, const struct object *from, const struct obj
         object_put_collection(v, to, &o);
     }
     struct reader r = reader_of(buf_bytes(&rows));
-    while (ok && reader_left(&r)) {
+    while (ok && reader_remaining(&r)) {
         keys_sub(&key, o.slot, o.objid, reader_blob(&r));
         view_put(v, buf_bytes(&key), reader_blob(&r));
     }

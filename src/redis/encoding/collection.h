@@ -14,18 +14,18 @@
 #define COLLECTION_MAPS 3
 
 struct collection {
-    struct object o, was; /* was: as object_get gave it */
+    struct object o, original; /* was: as object_get gave it */
     bool replaces;        /* whatever else was there */
     struct buf heads;     /* o.string, to keep: others may write before this one does */
-    struct elements_rows rows;
-    struct elements map[COLLECTION_MAPS]; /* a key that is not there has empty ones */
+    struct counted_map_rows rows;
+    struct counted_map map[COLLECTION_MAPS]; /* a key that is not there has empty ones */
 };
 
 /* Looks up a key of this type, or none. False: answered (WRONGTYPE) or missed; nothing to end. */
 bool collection_get(struct view *v, struct bytes key, uint8_t type, struct collection *c,
                     struct reply *out);
 /* The same of what object_get gave. */
-void collection_of(struct view *v, const struct object *o, struct collection *c);
+void collection_open(struct view *v, const struct object *o, struct collection *c);
 /* The key as it would be if it were made now, whatever it was: an empty collection, without expiry.
  * `o` is what object_get gave. */
 void collection_new(struct view *v, const struct object *o, uint8_t type, struct collection *c);
@@ -53,10 +53,10 @@ static inline unsigned collection_maps(uint8_t type)
 
 /* In sets, sorted sets and hashes keys begin with 8 bytes, by which they are in order: a hash of
  * the member or its score. */
-#define COLLECTION_ORDER 8
+#define COLLECTION_PREFIX_SIZE 8
 static inline struct bytes collection_member(struct bytes key)
 {
-    return (struct bytes){key.data + COLLECTION_ORDER, key.size - COLLECTION_ORDER};
+    return (struct bytes){key.data + COLLECTION_PREFIX_SIZE, key.size - COLLECTION_PREFIX_SIZE};
 }
 
 /* Estimates the stored bytes of the collection from `samples` evenly spaced entries of each map.

@@ -10,7 +10,7 @@
 #define CHANGE_NS 1250 /* roughly what a change takes; */
 #define APPEND_NS 200  /* ... at the end, one after another */
 #define RUN_SPARE 64   /* a run that is copied is about to grow by an entry, most often */
-#define BELOW_MIN 4    /* an inner run is not cut into shorter ones, however long the keys are */
+#define CHILDREN_MIN 4    /* an inner run is not cut into shorter ones, however long the keys are */
 
 /* ---- entries ---- */
 
@@ -41,22 +41,22 @@ static uint8_t *blob_write(uint8_t *at, struct bytes s)
     return at + s.size;
 }
 
-struct below { /* what an inner run says of a run */
+struct child_ref { /* what an inner run says of a run */
     uint64_t id;
     uint64_t count;
 };
 
-static inline struct below below_read(struct bytes value)
+static inline struct child_ref child_ref_read(struct bytes value)
 {
     struct reader r = reader_of(value);
-    struct below b = {.id = reader_varint(&r)};
+    struct child_ref b = {.id = reader_varint(&r)};
     if (MUTANT(MUTANT_RUN_ID_32)) b.id = (uint32_t)b.id;
     b.count = reader_varint(&r);
     ASSERT(!r.bad && b.id != ROOT && b.count);
     return b;
 }
 
-static void below_put(struct buf *out, struct bytes key, struct below b)
+static void child_ref_put(struct buf *out, struct bytes key, struct child_ref b)
 {
     buf_blob(out, key);
     buf_u8(out, (uint8_t)(varint_size(b.id) + varint_size(b.count)));
@@ -70,103 +70,103 @@ static void below_put(struct buf *out, struct bytes key, struct below b)
 #define NAME_LONG   12
 #define ROW_KEY_MAX (KEYS_SUB_HEAD + NAME_LONG)
 
-void elements_row_key(struct buf *out, uint16_t slot, uint64_t objid, uint64_t id)
+void counted_map_row_key(struct buf *out, uint16_t slot, uint64_t objid, uint64_t id)
 {
     uint8_t name[NAME_LONG] = {0xff, 0xff, 0xff, 0xff};
-    size_t size = id > ELEMENTS_SHORT_ID_MAX ? NAME_LONG : NAME_SHORT;
+    size_t size = id > COUNTED_MAP_SHORT_ID_MAX ? NAME_LONG : NAME_SHORT;
     be64_put(name + NAME_LONG - 8, id);
     keys_sub(out, slot, objid, bytes_of(name + NAME_LONG - size, size));
 }
 
-bool elements_row_id(struct bytes key, uint64_t *id)
+bool counted_map_row_id(struct bytes key, uint64_t *id)
 {
     bool is_short = key.size == KEYS_SUB_HEAD + NAME_SHORT;
     if ((!is_short && key.size != ROW_KEY_MAX) || key.data[2] != KEYS_SUB) return false;
     *id = be64_get(key.data + key.size - 8);
-    if (is_short) *id &= ELEMENTS_SHORT_ID_MAX;
+    if (is_short) *id &= COUNTED_MAP_SHORT_ID_MAX;
     return is_short ||
-           (*id > ELEMENTS_SHORT_ID_MAX && be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
+           (*id > COUNTED_MAP_SHORT_ID_MAX && be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
 }
 
-static void miss_all(const struct elements_rows *r)
+static void prefetch_all_rows(const struct counted_map_rows *r)
 {
-    uint8_t room[2][KEYS_SUB_HEAD];
-    struct buf lo = {room[0], 0, sizeof room[0]}, hi = {room[1], 0, sizeof room[1]};
+    uint8_t scratch[2][KEYS_SUB_HEAD];
+    struct buf lo = {scratch[0], 0, sizeof scratch[0]}, hi = {scratch[1], 0, sizeof scratch[1]};
     keys_sub(&lo, r->slot, r->objid, (struct bytes){0});
     keys_sub(&hi, r->slot, r->objid + 1, (struct bytes){0});
     view_miss_all(r->view, buf_bytes(&lo), buf_bytes(&hi));
 }
 
 /* *own: its copy in `changed`, if there is one. */
-static bool run_load(struct elements *e, uint64_t id, struct bytes *run, struct buf **own)
+static bool run_load(struct counted_map *e, uint64_t id, struct bytes *run, struct buf **copy)
 {
-    struct elements_rows *r = e->rows;
-    *own = map_get(&r->changed, id);
-    if (*own) return *run = buf_bytes(*own), true;
+    struct counted_map_rows *r = e->rows;
+    *copy = map_get(&r->changed, id);
+    if (*copy) return *run = buf_bytes(*copy), true;
 
-    uint8_t room[ROW_KEY_MAX];
-    struct buf key = {room, 0, sizeof room};
+    uint8_t scratch[ROW_KEY_MAX];
+    struct buf key = {scratch, 0, sizeof scratch};
     ASSERT(r->objid);
-    elements_row_key(&key, r->slot, r->objid, id);
+    counted_map_row_key(&key, r->slot, r->objid, id);
     enum view_result got = view_get(r->view, buf_bytes(&key), run);
     ASSERT(got != VIEW_ABSENT); /* the engine checks its checksums: it returns what we wrote */
-    if (got == VIEW_MISS && r->whole) miss_all(r);
+    if (got == VIEW_MISS && r->prefetch_all) prefetch_all_rows(r);
     return got == VIEW_FOUND;
 }
 
-bool elements_allocates(struct elements_rows *r, size_t size)
+bool counted_map_allocates(struct counted_map_rows *r, size_t size)
 {
     r->memory += size;
     return view_allocates(r->view, size);
 }
 
 /* A run in memory of its own. */
-static struct buf *run_own(struct elements *e, uint64_t id, struct bytes run)
+static struct buf *run_make_writable(struct counted_map *e, uint64_t id, struct bytes run)
 {
     if (id == ROOT) {
-        if (!e->own.data || run.data != e->own.data) {
-            buf_clear(&e->own);
-            buf_append_bytes(&e->own, run);
+        if (!e->copy.data || run.data != e->copy.data) {
+            buf_clear(&e->copy);
+            buf_append_bytes(&e->copy, run);
         }
-        return &e->own;
+        return &e->copy;
     }
-    struct buf *own = map_get(&e->rows->changed, id);
-    if (own) return own;
-    own = mem_zalloc(sizeof *own);
-    (void)buf_reserve(own, run.size + RUN_SPARE);
-    buf_append_bytes(own, run);
-    map_put(&e->rows->changed, id, own);
-    return own;
+    struct buf *copy = map_get(&e->rows->changed, id);
+    if (copy) return copy;
+    copy = mem_zalloc(sizeof *copy);
+    (void)buf_reserve(copy, run.size + RUN_SPARE);
+    buf_append_bytes(copy, run);
+    map_put(&e->rows->changed, id, copy);
+    return copy;
 }
 
-static struct buf *run_new(struct elements *e, struct bytes run, uint64_t *id)
+static struct buf *run_new(struct counted_map *e, struct bytes run, uint64_t *id)
 {
-    *id = ++e->rows->last;
-    return run_own(e, *id, run);
+    *id = ++e->rows->last_id;
+    return run_make_writable(e, *id, run);
 }
 
-static void run_drop(struct elements *e, uint64_t id)
+static void run_drop(struct counted_map *e, uint64_t id)
 {
-    buf_clear(run_own(e, id, (struct bytes){0}));
+    buf_clear(run_make_writable(e, id, (struct bytes){0}));
 }
 
 /* Level l's run becomes this one of `changed`. */
-static void stand_in(struct elements_place *p, unsigned l, uint64_t id, struct buf *own)
+static void cursor_set_run(struct counted_map_cursor *p, unsigned l, uint64_t id, struct buf *copy)
 {
     p->level[l].id = id;
-    p->level[l].own = own;
-    p->level[l].run = buf_bytes(own);
+    p->level[l].copy = copy;
+    p->level[l].run = buf_bytes(copy);
 }
 
 /* Makes room for `size` bytes in level l's run, in place of `drop` at `at`; returns where. */
-static uint8_t *make_room(struct elements *e, struct elements_place *p, unsigned l, size_t at,
+static uint8_t *resize_range(struct counted_map *e, struct counted_map_cursor *p, unsigned l, size_t at,
                           size_t drop, size_t size)
 {
-    struct buf *b = p->level[l].own;
+    struct buf *b = p->level[l].copy;
     if (!b) {
         size_t runs = e->rows->changed.count;
-        b = run_own(e, p->level[l].id, p->level[l].run);
-        if (e->rows->changed.count > runs) (void)elements_allocates(e->rows, b->size);
+        b = run_make_writable(e, p->level[l].id, p->level[l].run);
+        if (e->rows->changed.count > runs) (void)counted_map_allocates(e->rows, b->size);
     }
     ASSERT(at + drop <= b->size);
     if (size != drop) {
@@ -175,43 +175,43 @@ static uint8_t *make_room(struct elements *e, struct elements_place *p, unsigned
         if (rest) memmove(b->data + at + size, b->data + at + drop, rest);
         b->size = at + size + rest;
     }
-    stand_in(p, l, p->level[l].id, b);
+    cursor_set_run(p, l, p->level[l].id, b);
     if (l == 0) e->root = p->level[0].run;
     return b->data + at;
 }
 
 /* Puts `in` in place of `drop` bytes at p's place in level l. */
-static void splice(struct elements *e, struct elements_place *p, unsigned l, size_t drop,
+static void splice(struct counted_map *e, struct counted_map_cursor *p, unsigned l, size_t drop,
                    struct bytes in)
 {
-    uint8_t *here = make_room(e, p, l, p->level[l].at, drop, in.size);
+    uint8_t *here = resize_range(e, p, l, p->level[l].at, drop, in.size);
     if (in.size) memcpy(here, in.data, in.size);
 }
 
 /* ---- reading and writing the map's head ---- */
 
-bool elements_get(struct elements *e, struct elements_rows *rows, struct reader *in)
+bool counted_map_decode(struct counted_map *e, struct counted_map_rows *rows, struct reader *in)
 {
-    *e = (struct elements){.rows = rows};
-    e->depth = (uint8_t)reader_bounded(in, ELEMENTS_DEPTH - 1);
+    *e = (struct counted_map){.rows = rows};
+    e->depth = (uint8_t)reader_bounded(in, COUNTED_MAP_DEPTH_MAX - 1);
     e->count = reader_varint(in);
     e->root = reader_blob(in);
     return !in->bad && (e->count == 0) == (e->root.size == 0);
 }
 
-void elements_put(const struct elements *e, struct buf *out)
+void counted_map_encode(const struct counted_map *e, struct buf *out)
 {
     buf_varint(out, e->depth);
     buf_varint(out, e->count);
     buf_blob(out, e->root);
 }
 
-void elements_deinit(struct elements *e)
+void counted_map_deinit(struct counted_map *e)
 {
-    buf_deinit(&e->own);
+    buf_deinit(&e->copy);
 }
 
-void elements_rows_deinit(struct elements_rows *r)
+void counted_map_rows_deinit(struct counted_map_rows *r)
 {
     size_t at = 0;
     uint64_t id;
@@ -232,13 +232,13 @@ static int by_id(const void *a, const void *b)
 }
 
 /* In order of their ids, so that equal histories make equal bytes. */
-void elements_write(struct elements_rows *r)
+void counted_map_write(struct counted_map_rows *r)
 {
     uint32_t count = (uint32_t)r->changed.count, n = 0;
     if (!count) return;
     uint64_t *ids = mem_alloc(count * sizeof *ids);
-    uint8_t room[ROW_KEY_MAX];
-    struct buf key = {room, 0, sizeof room};
+    uint8_t scratch[ROW_KEY_MAX];
+    struct buf key = {scratch, 0, sizeof scratch};
     size_t at = 0;
     uint64_t id;
     void *run;
@@ -248,7 +248,7 @@ void elements_write(struct elements_rows *r)
     if (!r->objid) r->objid = view_new_objid(r->view);
     for (uint32_t i = 0; i < count; i++) {
         const struct buf *b = map_get(&r->changed, ids[i]);
-        elements_row_key(&key, r->slot, r->objid, ids[i]);
+        counted_map_row_key(&key, r->slot, r->objid, ids[i]);
         if (b->size)
             view_put(r->view, buf_bytes(&key), buf_bytes(b));
         else
@@ -259,7 +259,7 @@ void elements_write(struct elements_rows *r)
 
 /* ---- finding ---- */
 
-static bool arrive(const struct elements *e, struct elements_place *p)
+static bool load_entry(const struct counted_map *e, struct counted_map_cursor *p)
 {
     const struct bytes run = p->level[e->depth].run;
     if (p->level[e->depth].at == run.size) return false;
@@ -270,25 +270,25 @@ static bool arrive(const struct elements *e, struct elements_place *p)
 }
 
 /* Loads the run that level l's place names, at its beginning. */
-static bool enter(struct elements *e, struct elements_place *p, unsigned l)
+static bool descend(struct counted_map *e, struct counted_map_cursor *p, unsigned l)
 {
-    struct below b = below_read(entry_read(p->level[l].run, p->level[l].at).value);
+    struct child_ref b = child_ref_read(entry_read(p->level[l].run, p->level[l].at).value);
     p->level[l + 1].id = b.id;
     p->level[l + 1].at = 0;
-    return run_load(e, b.id, &p->level[l + 1].run, &p->level[l + 1].own);
+    return run_load(e, b.id, &p->level[l + 1].run, &p->level[l + 1].copy);
 }
 
-static void begin(const struct elements *e, struct elements_place *p)
+static void cursor_at_root(const struct counted_map *e, struct counted_map_cursor *p)
 {
     p->level[0].id = ROOT;
     p->level[0].run = e->root;
-    p->level[0].own = NULL;
+    p->level[0].copy = NULL;
     p->level[0].at = 0;
     p->rank = 0;
 }
 
 /* A key that is looked for, and its first bytes as a number: most keys differ there. */
-struct sought {
+struct search_key {
     struct bytes key;
     uint64_t head;
 };
@@ -302,7 +302,7 @@ static inline uint64_t head_of(struct bytes key)
 }
 
 /* As bytes_compare(key, s->key). */
-static inline int compare(struct bytes key, const struct sought *s)
+static inline int compare(struct bytes key, const struct search_key *s)
 {
     uint64_t head = head_of(key);
     if (head != s->head) return head < s->head ? -1 : 1;
@@ -311,13 +311,13 @@ static inline int compare(struct bytes key, const struct sought *s)
 
 /* In an inner run: to the run that has the entry of this rank (or the last one), or where the key
  * belongs. */
-static void choose(struct elements_place *p, unsigned l, const struct sought *key, uint64_t rank)
+static void choose_child(struct counted_map_cursor *p, unsigned l, const struct search_key *key, uint64_t rank)
 {
     struct bytes run = p->level[l].run;
     struct entry x = entry_read(run, 0);
     while (x.end < run.size) {
         struct entry next = entry_read(run, x.end);
-        uint64_t count = below_read(x.value).count;
+        uint64_t count = child_ref_read(x.value).count;
         if (key ? compare(next.key, key) > 0 : rank - p->rank < count) break;
         p->rank += count;
         p->level[l].at = x.end;
@@ -325,29 +325,29 @@ static void choose(struct elements_place *p, unsigned l, const struct sought *ke
     }
 }
 
-bool elements_at(struct elements *e, uint64_t rank, struct elements_place *p)
+bool counted_map_at(struct counted_map *e, uint64_t rank, struct counted_map_cursor *p)
 {
     ASSERT(rank <= e->count);
-    begin(e, p);
+    cursor_at_root(e, p);
     for (unsigned l = 0; l < e->depth; l++) {
-        choose(p, l, NULL, rank);
-        if (!enter(e, p, l)) return false;
+        choose_child(p, l, NULL, rank);
+        if (!descend(e, p, l)) return false;
     }
     struct bytes run = p->level[e->depth].run;
     size_t at = 0;
     for (; p->rank < rank; p->rank++) at = entry_read(run, at).end;
     p->level[e->depth].at = at;
-    return arrive(e, p);
+    return load_entry(e, p);
 }
 
 /* To where the key is, or belongs, in its run. */
-static bool search(struct elements *e, struct bytes key, struct elements_place *p)
+static bool search(struct counted_map *e, struct bytes key, struct counted_map_cursor *p)
 {
-    struct sought sought = {key, head_of(key)};
-    begin(e, p);
+    struct search_key sought = {key, head_of(key)};
+    cursor_at_root(e, p);
     for (unsigned l = 0; l < e->depth; l++) {
-        choose(p, l, &sought, 0);
-        if (!enter(e, p, l)) return false;
+        choose_child(p, l, &sought, 0);
+        if (!descend(e, p, l)) return false;
     }
     struct bytes run = p->level[e->depth].run;
     for (size_t at = 0; at < run.size; p->rank++) {
@@ -358,13 +358,13 @@ static bool search(struct elements *e, struct bytes key, struct elements_place *
     return true;
 }
 
-bool elements_find(struct elements *e, struct bytes key, struct elements_place *p)
+bool counted_map_find(struct counted_map *e, struct bytes key, struct counted_map_cursor *p)
 {
-    return search(e, key, p) && arrive(e, p) && bytes_equal(p->key, key);
+    return search(e, key, p) && load_entry(e, p) && bytes_equal(p->key, key);
 }
 
 /* From a run's end to the beginning of the next one. */
-static bool next_run(struct elements *e, struct elements_place *p)
+static bool next_run(struct counted_map *e, struct counted_map_cursor *p)
 {
     unsigned l = e->depth;
     while (l > 0) {
@@ -373,26 +373,26 @@ static bool next_run(struct elements *e, struct elements_place *p)
         if (end == p->level[l].run.size) continue;
         p->level[l].at = end;
         for (; l < e->depth; l++)
-            if (!enter(e, p, l)) return false;
-        return arrive(e, p);
+            if (!descend(e, p, l)) return false;
+        return load_entry(e, p);
     }
     return false;
 }
 
-bool elements_from(struct elements *e, struct bytes key, struct elements_place *p)
+bool counted_map_seek(struct counted_map *e, struct bytes key, struct counted_map_cursor *p)
 {
     if (!search(e, key, p)) return false;
-    if (arrive(e, p)) return true;
+    if (load_entry(e, p)) return true;
     p->rank += MUTANT(MUTANT_RUN_RANK);
     return next_run(e, p);
 }
 
-bool elements_next(struct elements *e, struct elements_place *p)
+bool counted_map_next(struct counted_map *e, struct counted_map_cursor *p)
 {
     unsigned l = e->depth;
     p->level[l].at = entry_read(p->level[l].run, p->level[l].at).end;
     p->rank++;
-    return arrive(e, p) || next_run(e, p);
+    return load_entry(e, p) || next_run(e, p);
 }
 
 /* The last entry that begins before `at`. */
@@ -403,88 +403,88 @@ static size_t entry_before(struct bytes run, size_t at)
     return here;
 }
 
-bool elements_previous(struct elements *e, struct elements_place *p)
+bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p)
 {
     unsigned l = e->depth;
     if (p->rank == 0) return false;
     while (p->level[l].at == 0) l--;
     p->level[l].at = entry_before(p->level[l].run, p->level[l].at);
     for (; l < e->depth; l++) {
-        if (!enter(e, p, l)) return false;
+        if (!descend(e, p, l)) return false;
         p->level[l + 1].at = entry_before(p->level[l + 1].run, p->level[l + 1].run.size);
     }
     p->rank--;
-    return arrive(e, p);
+    return load_entry(e, p);
 }
 
 /* ---- changing ---- */
 
 /* What level l's place says of the run below: `delta` entries more. */
-static void recount(struct elements *e, struct elements_place *p, unsigned l, int64_t delta)
+static void recount(struct counted_map *e, struct counted_map_cursor *p, unsigned l, int64_t delta)
 {
     struct buf new = {0};
     struct entry x = entry_read(p->level[l].run, p->level[l].at);
-    struct below b = below_read(x.value);
+    struct child_ref b = child_ref_read(x.value);
     uint32_t size = varint_size(b.count);
     b.count += (uint64_t)delta;
     if (varint_size(b.count) == size) { /* most often: it is the entry's end */
-        varint_write(make_room(e, p, l, x.end - size, size, size), b.count);
+        varint_write(resize_range(e, p, l, x.end - size, size, size), b.count);
         return;
     }
-    below_put(&new, x.key, b);
+    child_ref_put(&new, x.key, b);
     splice(e, p, l, x.end - p->level[l].at, buf_bytes(&new));
     buf_deinit(&new);
 }
 
-static unsigned entries_in(struct bytes run, unsigned most)
+static unsigned entries_in(struct bytes run, unsigned max)
 {
     unsigned n = 0;
-    for (size_t at = 0; at < run.size && n < most; n++) at = entry_read(run, at).end;
+    for (size_t at = 0; at < run.size && n < max; n++) at = entry_read(run, at).end;
     return n;
 }
 
-static bool is_full(const struct elements *e, const struct elements_place *p, unsigned l)
+static bool is_full(const struct counted_map *e, const struct counted_map_cursor *p, unsigned l)
 {
     struct bytes run = p->level[l].run;
     if (l < e->depth)
-        return run.size > ELEMENTS_INNER && entries_in(run, 2 * BELOW_MIN) == 2 * BELOW_MIN;
-    return run.size > ELEMENTS_RUN && (l == 0 || entries_in(run, 2) == 2);
+        return run.size > COUNTED_MAP_INNER_BYTES && entries_in(run, 2 * CHILDREN_MIN) == 2 * CHILDREN_MIN;
+    return run.size > COUNTED_MAP_LEAF_BYTES && (l == 0 || entries_in(run, 2) == 2);
 }
 
 /* The root goes down: above it stands a new one. */
-static void grow(struct elements *e, struct elements_place *p)
+static void grow_root(struct counted_map *e, struct counted_map_cursor *p)
 {
-    struct below b = {.count = e->count};
+    struct child_ref b = {.count = e->count};
     struct buf root = {0};
-    ASSERT(e->depth + 1 < ELEMENTS_DEPTH);
+    ASSERT(e->depth + 1 < COUNTED_MAP_DEPTH_MAX);
     memmove(&p->level[1], &p->level[0], (e->depth + 1u) * sizeof p->level[0]);
     e->depth++;
-    struct buf *own = run_new(e, e->root, &b.id);
-    stand_in(p, 1, b.id, own);
+    struct buf *copy = run_new(e, e->root, &b.id);
+    cursor_set_run(p, 1, b.id, copy);
 
-    below_put(&root, (struct bytes){0}, b);
-    buf_deinit(&e->own);
-    e->own = root;
+    child_ref_put(&root, (struct bytes){0}, b);
+    buf_deinit(&e->copy);
+    e->copy = root;
     e->root = p->level[0].run = buf_bytes(&root);
-    p->level[0].own = NULL;
+    p->level[0].copy = NULL;
     p->level[0].at = 0;
 }
 
-enum end { MIDDLE, FRONT, BACK };
+enum insert_side { MIDDLE, FRONT, BACK };
 
 /* Where a run is cut: nearest to its middle; or, where entries come at one end of the map all the
  * time, so that the other part stays full. */
-static size_t cut_at(struct bytes run, unsigned least, enum end end)
+static size_t split_offset(struct bytes run, unsigned min, enum insert_side end)
 {
     size_t best = 0, last = run.size;
     unsigned n = 1, all = entries_in(run, UINT32_MAX);
     if (end == BACK) last = 2 * run.size;
     if (end == FRONT) last = 0;
     for (size_t at = entry_read(run, 0).end; at < run.size; at = entry_read(run, at).end, n++) {
-        if (n < least || all - n < least) continue;
-        size_t here = 2 * at > last ? 2 * at - last : last - 2 * at;
-        size_t there = 2 * best > last ? 2 * best - last : last - 2 * best;
-        if (!best || here < there) best = at;
+        if (n < min || all - n < min) continue;
+        size_t distance = 2 * at > last ? 2 * at - last : last - 2 * at;
+        size_t best_distance = 2 * best > last ? 2 * best - last : last - 2 * best;
+        if (!best || distance < best_distance) best = at;
     }
     ASSERT(best);
     return best;
@@ -495,14 +495,14 @@ static uint64_t count_in(struct bytes run, bool inner)
     uint64_t count = 0;
     for (size_t at = 0; at < run.size;) {
         struct entry x = entry_read(run, at);
-        count += inner ? below_read(x.value).count : 1;
+        count += inner ? child_ref_read(x.value).count : 1;
         at = x.end;
     }
     return count;
 }
 
 /* The least that tells keys of `right` and above from those up to `left`. */
-static struct bytes key_between(struct bytes left, struct bytes right)
+static struct bytes separator_key(struct bytes left, struct bytes right)
 {
     size_t same = 0;
     while (same < left.size && same < right.size && left.data[same] == right.data[same]) same++;
@@ -510,68 +510,68 @@ static struct bytes key_between(struct bytes left, struct bytes right)
 }
 
 /* Cuts the run at level l > 0, and what remains of it, until none is too long. */
-static void divide(struct elements *e, struct elements_place *p, unsigned l, enum end end)
+static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsigned l, enum insert_side end)
 {
     if (!is_full(e, p, l)) return;
     bool inner = l < e->depth;
     struct bytes run = p->level[l].run;
-    size_t cut = cut_at(run, inner ? BELOW_MIN : 1, end), parent_at = p->level[l - 1].at;
-    struct bytes right = bytes_of(run.data + cut, run.size - cut);
+    size_t split = split_offset(run, inner ? CHILDREN_MIN : 1, end), parent_at = p->level[l - 1].at;
+    struct bytes right = bytes_of(run.data + split, run.size - split);
     struct entry above = entry_read(p->level[l - 1].run, parent_at), first = entry_read(right, 0);
-    struct below b = below_read(above.value), b2;
+    struct child_ref b = child_ref_read(above.value), b2;
     struct buf entries = {0};
 
     b2.count = count_in(right, inner);
     b.count -= b2.count;
     struct bytes between =
-        inner ? first.key : key_between(entry_read(run, entry_before(run, cut)).key, first.key);
+        inner ? first.key : separator_key(entry_read(run, entry_before(run, split)).key, first.key);
     struct buf *new = run_new(e, right, &b2.id);
-    below_put(&entries, above.key, b);
+    child_ref_put(&entries, above.key, b);
     size_t second = entries.size;
-    below_put(&entries, between, b2);
+    child_ref_put(&entries, between, b2);
     splice(e, p, l - 1, above.end - parent_at, buf_bytes(&entries));
     buf_deinit(&entries);
 
-    struct buf *left = run_own(e, p->level[l].id, p->level[l].run);
-    left->size = cut;
+    struct buf *left = run_make_writable(e, p->level[l].id, p->level[l].run);
+    left->size = split;
     p->level[l - 1].at = parent_at + second; /* first what lies behind: the other's place stays */
-    stand_in(p, l, b2.id, new);
-    divide(e, p, l, end);
+    cursor_set_run(p, l, b2.id, new);
+    split_run(e, p, l, end);
     p->level[l - 1].at = parent_at;
-    stand_in(p, l, b.id, left);
-    divide(e, p, l, end);
+    cursor_set_run(p, l, b.id, left);
+    split_run(e, p, l, end);
 }
 
-static void settle(struct elements *e, struct elements_place *p, enum end end)
+static void split_overfull(struct counted_map *e, struct counted_map_cursor *p, enum insert_side end)
 {
     for (unsigned l = e->depth; is_full(e, p, l); l--) {
         if (l == 0) {
-            grow(e, p);
+            grow_root(e, p);
             l = 1;
         }
-        divide(e, p, l, end);
+        split_run(e, p, l, end);
     }
 }
 
-static void insert(struct elements *e, struct elements_place *p, struct bytes key,
+static void insert(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
                    struct bytes value)
 {
     size_t size = blob_size(key) + blob_size(value);
-    uint8_t *here = make_room(e, p, e->depth, p->level[e->depth].at, 0, size);
+    uint8_t *here = resize_range(e, p, e->depth, p->level[e->depth].at, 0, size);
     blob_write(blob_write(here, key), value);
     for (unsigned l = 0; l < e->depth; l++) recount(e, p, l, 1);
-    enum end end = p->rank == e->count ? BACK : p->rank == 0 ? FRONT : MIDDLE;
+    enum insert_side end = p->rank == e->count ? BACK : p->rank == 0 ? FRONT : MIDDLE;
     e->count++;
-    settle(e, p, end);
+    split_overfull(e, p, end);
 }
 
-static bool may_insert(struct elements *e, struct bytes key, struct bytes value, uint64_t ns)
+static bool may_insert(struct counted_map *e, struct bytes key, struct bytes value, uint64_t ns)
 {
     return view_work(e->rows->view, ns) &&
-           elements_allocates(e->rows, blob_size(key) + blob_size(value));
+           counted_map_allocates(e->rows, blob_size(key) + blob_size(value));
 }
 
-bool elements_insert(struct elements *e, struct elements_place *p, struct bytes key,
+bool counted_map_insert(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
                      struct bytes value)
 {
     if (!may_insert(e, key, value, CHANGE_NS)) return false;
@@ -579,15 +579,15 @@ bool elements_insert(struct elements *e, struct elements_place *p, struct bytes 
     return true;
 }
 
-bool elements_append(struct elements *e, struct elements_place *p, struct bytes key,
+bool counted_map_append(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
                      struct bytes value)
 {
-    uint64_t last = e->rows->last;
+    uint64_t last = e->rows->last_id;
     if (!may_insert(e, key, value, APPEND_NS)) return false;
     insert(e, p, key, value);
     ASSERT(p->rank + 1 == e->count);
-    if (e->rows->last != last) { /* a run was cut */
-        (void)elements_at(e, e->count, p);
+    if (e->rows->last_id != last) { /* a run was cut */
+        (void)counted_map_at(e, e->count, p);
         return true;
     }
     p->level[e->depth].at = p->level[e->depth].run.size;
@@ -598,7 +598,7 @@ bool elements_append(struct elements *e, struct elements_place *p, struct bytes 
 /* ---- shrinking ---- */
 
 /* Takes the entry at level l's place out of its run. */
-static void take_out(struct elements *e, struct elements_place *p, unsigned l)
+static void remove_entry(struct counted_map *e, struct counted_map_cursor *p, unsigned l)
 {
     splice(e, p, l, entry_read(p->level[l].run, p->level[l].at).end - p->level[l].at,
            (struct bytes){0});
@@ -606,62 +606,62 @@ static void take_out(struct elements *e, struct elements_place *p, unsigned l)
 
 /* Makes one run of that at level l and a neighbour of it, if both are short; *joined tells. p's
  * place is then that of the one. False: the view missed. */
-static bool join(struct elements *e, struct elements_place *p, unsigned l, bool *joined)
+static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor *p, unsigned l, bool *merged)
 {
     struct bytes above = p->level[l - 1].run, run;
     size_t at = p->level[l - 1].at, end = entry_read(above, at).end;
-    size_t most = l < e->depth ? ELEMENTS_INNER : ELEMENTS_RUN;
+    size_t max = l < e->depth ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES;
 
-    *joined = false;
+    *merged = false;
     if (end == above.size) { /* the last one: with the one before */
         if (at == 0) return true;
         end = at;
         at = entry_before(above, at);
     }
     struct entry left = entry_read(above, at), right = entry_read(above, end);
-    struct below a = below_read(left.value), b = below_read(right.value);
+    struct child_ref a = child_ref_read(left.value), b = child_ref_read(right.value);
     struct bytes whole[2];
-    struct buf *own;
-    if (!run_load(e, a.id, &whole[0], &own) || !run_load(e, b.id, &whole[1], &own)) return false;
-    if (whole[0].size + whole[1].size > most - most / 4) return true;
+    struct buf *copy;
+    if (!run_load(e, a.id, &whole[0], &copy) || !run_load(e, b.id, &whole[1], &copy)) return false;
+    if (whole[0].size + whole[1].size > max - max / 4) return true;
 
     struct buf one = buf_copy(whole[0]), entry = {0};
     run = whole[1];
     if (l < e->depth) { /* the first key of a run was never asked for, and may be wrong */
         struct entry first = entry_read(run, 0);
-        below_put(&one, MUTANT(MUTANT_RUN_KEY) ? first.key : right.key, below_read(first.value));
+        child_ref_put(&one, MUTANT(MUTANT_RUN_KEY) ? first.key : right.key, child_ref_read(first.value));
         run = bytes_of(run.data + first.end, run.size - first.end);
     }
     buf_append_bytes(&one, run);
-    own = run_own(e, a.id, whole[0]);
-    buf_deinit(own);
-    *own = one;
+    copy = run_make_writable(e, a.id, whole[0]);
+    buf_deinit(copy);
+    *copy = one;
     run_drop(e, b.id);
     if (MUTANT(MUTANT_RUN_UNCOUNTED)) b.count = 0;
-    below_put(&entry, left.key, (struct below){a.id, a.count + b.count});
+    child_ref_put(&entry, left.key, (struct child_ref){a.id, a.count + b.count});
     p->level[l - 1].at = at;
     splice(e, p, l - 1, right.end - at, buf_bytes(&entry));
     buf_deinit(&entry);
-    stand_in(p, l, a.id, own);
-    *joined = true;
+    cursor_set_run(p, l, a.id, copy);
+    *merged = true;
     return true;
 }
 
 /* While the root has one run below that fits in its place, that takes it. */
-static bool lower(struct elements *e)
+static bool collapse_root(struct counted_map *e)
 {
     while (e->depth && e->root.size) {
         struct entry only = entry_read(e->root, 0);
         struct bytes run;
-        struct buf *own;
+        struct buf *copy;
         if (only.end < e->root.size) return true;
-        uint64_t id = below_read(only.value).id;
-        if (!run_load(e, id, &run, &own)) return false;
-        if (run.size > (e->depth > 1 ? ELEMENTS_INNER : ELEMENTS_RUN)) return true;
+        uint64_t id = child_ref_read(only.value).id;
+        if (!run_load(e, id, &run, &copy)) return false;
+        if (run.size > (e->depth > 1 ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES)) return true;
         struct buf root = buf_copy(run);
         run_drop(e, id);
-        buf_deinit(&e->own);
-        e->own = root;
+        buf_deinit(&e->copy);
+        e->copy = root;
         e->root = buf_bytes(&root);
         e->depth--;
     }
@@ -669,62 +669,62 @@ static bool lower(struct elements *e)
     return true;
 }
 
-bool elements_replace(struct elements *e, struct elements_place *p, struct bytes value)
+bool counted_map_replace(struct counted_map *e, struct counted_map_cursor *p, struct bytes value)
 {
     if (!view_work(e->rows->view, CHANGE_NS)) return false;
     size_t at = p->level[e->depth].at;
     struct entry x = entry_read(p->level[e->depth].run, at);
     at += blob_size(x.key);
-    blob_write(make_room(e, p, e->depth, at, x.end - at, blob_size(value)), value);
-    settle(e, p, MIDDLE);
-    return lower(e); /* it may be one run now */
+    blob_write(resize_range(e, p, e->depth, at, x.end - at, blob_size(value)), value);
+    split_overfull(e, p, MIDDLE);
+    return collapse_root(e); /* it may be one run now */
 }
 
 /* After entries went from the last level's run. A short run at either end of the map is left alone:
  * a queue eats it up. */
-static bool shrink(struct elements *e, struct elements_place *p)
+static bool rebalance(struct counted_map *e, struct counted_map_cursor *p)
 {
-    bool at_end = p->rank == 0 || p->rank == e->count, joined = true;
-    for (unsigned l = e->depth; l > 0 && joined; l--) {
-        size_t size = p->level[l].run.size, most = l < e->depth ? ELEMENTS_INNER : ELEMENTS_RUN;
+    bool at_end = p->rank == 0 || p->rank == e->count, merged = true;
+    for (unsigned l = e->depth; l > 0 && merged; l--) {
+        size_t size = p->level[l].run.size, max = l < e->depth ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES;
         if (size == 0) {
             run_drop(e, p->level[l].id);
-            take_out(e, p, l - 1);
-        } else if (size >= most / 4 || at_end) {
+            remove_entry(e, p, l - 1);
+        } else if (size >= max / 4 || at_end) {
             break;
-        } else if (!join(e, p, l, &joined)) {
+        } else if (!merge_with_sibling(e, p, l, &merged)) {
             return false;
         }
     }
-    return lower(e);
+    return collapse_root(e);
 }
 
 /* Empties the run that begins at rank `from`, if it has no more than `count` entries; it need not
  * be read. Returns how many those were. */
-static uint64_t empty_whole(struct elements *e, struct elements_place *p, uint64_t from,
+static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_cursor *p, uint64_t from,
                             uint64_t count)
 {
     if (count < 2 || e->depth == 0) return 0;
-    begin(e, p);
+    cursor_at_root(e, p);
     for (unsigned l = 0; l < e->depth; l++) {
-        choose(p, l, NULL, from);
-        if (l + 1 < e->depth && !enter(e, p, l)) return 0;
+        choose_child(p, l, NULL, from);
+        if (l + 1 < e->depth && !descend(e, p, l)) return 0;
     }
     unsigned l = e->depth - 1u;
-    struct below b = below_read(entry_read(p->level[l].run, p->level[l].at).value);
+    struct child_ref b = child_ref_read(entry_read(p->level[l].run, p->level[l].at).value);
     if (p->rank != from || b.count > count) return 0;
     p->level[e->depth].id = b.id;
     p->level[e->depth].run = (struct bytes){0};
-    p->level[e->depth].own = NULL;
+    p->level[e->depth].copy = NULL;
     return b.count;
 }
 
 /* Takes up to `count` entries out of the run that has the one of rank `from`. */
-static uint64_t empty_part(struct elements *e, struct elements_place *p, uint64_t from,
+static uint64_t remove_from_leaf(struct counted_map *e, struct counted_map_cursor *p, uint64_t from,
                            uint64_t count)
 {
     uint64_t n = 0;
-    if (!elements_at(e, from, p)) return 0;
+    if (!counted_map_at(e, from, p)) return 0;
     struct bytes run = p->level[e->depth].run;
     size_t at = p->level[e->depth].at;
     for (; n < count && at < run.size; n++) at = entry_read(run, at).end;
@@ -732,21 +732,21 @@ static uint64_t empty_part(struct elements *e, struct elements_place *p, uint64_
     return n;
 }
 
-bool elements_remove(struct elements *e, uint64_t from, uint64_t count)
+bool counted_map_remove(struct counted_map *e, uint64_t from, uint64_t count)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     ASSERT(from + count <= e->count);
     while (count) {
         if (!view_work(e->rows->view, CHANGE_NS)) return false;
-        uint64_t n = empty_whole(e, &p, from, count);
-        if (!n) n = empty_part(e, &p, from, count);
+        uint64_t n = remove_whole_leaf(e, &p, from, count);
+        if (!n) n = remove_from_leaf(e, &p, from, count);
         if (!n) return false;
         e->count -= n;
         count -= n;
         unsigned above = e->depth; /* an empty run's entry goes altogether */
         if (above && !p.level[e->depth].run.size) above--;
         for (unsigned l = 0; l < above; l++) recount(e, &p, l, -(int64_t)n);
-        if (!shrink(e, &p)) return false;
+        if (!rebalance(e, &p)) return false;
     }
     return true;
 }
@@ -755,52 +755,52 @@ bool elements_remove(struct elements *e, uint64_t from, uint64_t count)
 
 struct bounds {
     struct bytes from, to;
-    bool ends; /* `to` counts */
+    bool has_upper; /* `to` counts */
 };
 
-static bool key_is_sound(struct bytes key, struct bytes last, bool first, const struct bounds *in)
+static bool key_is_valid(struct bytes key, struct bytes last, bool first, const struct bounds *in)
 {
     if (key.size == 0 && last.size == 0) return true; /* a sequence's */
     return (first || bytes_compare(last, key) < 0) && bytes_compare(key, in->from) >= 0 &&
-           (!in->ends || bytes_compare(key, in->to) < 0);
+           (!in->has_upper || bytes_compare(key, in->to) < 0);
 }
 
 /* One run and all below it; false: missed, or a rule is broken. */
-static bool run_is_sound(struct elements *e, struct bytes run, unsigned l, const struct bounds *in,
+static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l, const struct bounds *in,
                          uint64_t count, uint64_t *runs)
 {
     struct bytes last = {0};
     uint64_t counted = 0;
-    size_t most = l < e->depth ? ELEMENTS_INNER + 64 : ELEMENTS_RUN; /* 64: counts that grew */
-    if (run.size > most && entries_in(run, 2 * BELOW_MIN) >= (l < e->depth ? 2 * BELOW_MIN : 2))
+    size_t max = l < e->depth ? COUNTED_MAP_INNER_BYTES + 64 : COUNTED_MAP_LEAF_BYTES; /* 64: counts that grew */
+    if (run.size > max && entries_in(run, 2 * CHILDREN_MIN) >= (l < e->depth ? 2 * CHILDREN_MIN : 2))
         return false;
     for (size_t at = 0; at < run.size;) {
         struct entry x = entry_read(run, at);
         bool first = at == 0;
         at = x.end;
         if (l < e->depth && first) x.key = in->from; /* never asked for: it may be wrong */
-        if (!key_is_sound(x.key, last, first, in)) return false;
+        if (!key_is_valid(x.key, last, first, in)) return false;
         last = x.key;
         if (l == e->depth) {
             counted++;
             continue;
         }
-        struct below b = below_read(x.value);
-        struct bounds inner = {x.key, in->to, in->ends};
+        struct child_ref b = child_ref_read(x.value);
+        struct bounds inner = {x.key, in->to, in->has_upper};
         struct bytes under;
-        struct buf *own;
-        if (at < run.size) inner.to = entry_read(run, at).key, inner.ends = true;
-        if (!run_load(e, b.id, &under, &own) || !under.size) return false;
-        if (!run_is_sound(e, under, l + 1, &inner, b.count, runs)) return false;
+        struct buf *copy;
+        if (at < run.size) inner.to = entry_read(run, at).key, inner.has_upper = true;
+        if (!run_load(e, b.id, &under, &copy) || !under.size) return false;
+        if (!run_is_valid(e, under, l + 1, &inner, b.count, runs)) return false;
         ++*runs;
         counted += b.count;
     }
     return counted == count;
 }
 
-bool elements_sound(struct elements *e, uint64_t *runs)
+bool counted_map_is_valid(struct counted_map *e, uint64_t *runs)
 {
     struct bounds all = {0};
     *runs = 0;
-    return run_is_sound(e, e->root, 0, &all, e->count, runs);
+    return run_is_valid(e, e->root, 0, &all, e->count, runs);
 }

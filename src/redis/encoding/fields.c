@@ -9,24 +9,24 @@
 /* ---- packed ---- */
 
 /* Where a name stands in a pack, or would: [at, end) are its bytes. */
-struct place {
+struct pack_range {
     size_t at, end;
     struct bytes value;
     bool found;
 };
 
-static struct place pack_find(struct bytes pack, struct bytes name)
+static struct pack_range pack_find(struct bytes pack, struct bytes name)
 {
     struct reader r = reader_of(pack);
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         size_t at = (size_t)(r.at - pack.data);
         struct bytes here = reader_blob(&r), value = reader_blob(&r);
         int order = bytes_compare(here, name);
-        if (order > 0) return (struct place){at, at, {0}, false};
-        if (order == 0) return (struct place){at, (size_t)(r.at - pack.data), value, true};
+        if (order > 0) return (struct pack_range){at, at, {0}, false};
+        if (order == 0) return (struct pack_range){at, (size_t)(r.at - pack.data), value, true};
     }
     ASSERT(!r.bad);
-    return (struct place){pack.size, pack.size, {0}, false};
+    return (struct pack_range){pack.size, pack.size, {0}, false};
 }
 
 static size_t blob_size(struct bytes s)
@@ -36,7 +36,7 @@ static size_t blob_size(struct bytes s)
 
 /* The pack with other bytes at `p`: the one that is not in use is written. NULL name: none. False:
  * it would be too large. */
-static bool pack_change(struct fields_edit *e, const struct place *p, const struct bytes *name,
+static bool pack_change(struct fields_edit *e, const struct pack_range *p, const struct bytes *name,
                         struct bytes value)
 {
     struct bytes old = e->o.string;
@@ -44,12 +44,12 @@ static bool pack_change(struct fields_edit *e, const struct place *p, const stru
     if (name) size += blob_size(*name) + blob_size(value);
     if (size > FIELDS_PACKED_MAX) return false;
 
-    e->turn ^= 1;
-    struct buf pack = {e->pack[e->turn], 0, sizeof e->pack[0]}; /* more than a varint more */
+    e->active_pack ^= 1;
+    struct buf pack = {e->pack[e->active_pack], 0, sizeof e->pack[0]}; /* more than a varint more */
     buf_append(&pack, old.data, p->at);
     if (name) buf_blob(&pack, *name), buf_blob(&pack, value);
     buf_append(&pack, old.data + p->end, old.size - p->end);
-    ASSERT(pack.size == size && pack.data == e->pack[e->turn]);
+    ASSERT(pack.size == size && pack.data == e->pack[e->active_pack]);
     e->o.string = buf_bytes(&pack);
     return true;
 }
@@ -91,11 +91,11 @@ static bool rows_one(void *ctx, struct bytes key, struct bytes value)
 {
     struct rows_walk *w = ctx;
     ASSERT(key.size >= KEYS_SUB_HEAD);
-    return w->each(w->ctx, keys_user(key, KEYS_SUB_HEAD), value);
+    return w->each(w->ctx, keys_suffix(key, KEYS_SUB_HEAD), value);
 }
 
 /* Their places are the first 53 bits of their names, big-endian. */
-#define PLACE_REST 11 /* bits of the first 8 bytes that no place has */
+#define POSITION_SHIFT 11 /* bits of the first 8 bytes that no place has */
 
 static bool rows_each(struct view *v, const struct object *o, uint64_t from, fields_visit *each,
                       void *ctx)
@@ -104,7 +104,7 @@ static bool rows_each(struct view *v, const struct object *o, uint64_t from, fie
     struct rows_walk w = {each, ctx};
     uint8_t name[8];
     size_t size = sizeof name;
-    be64_put(name, from << PLACE_REST);
+    be64_put(name, from << POSITION_SHIFT);
     while (size && name[size - 1] == 0) size--; /* "a" stands before "a\0", at the same place */
     ASSERT(o->objid != UINT64_MAX);
     keys_sub(&lo, o->slot, o->objid, bytes_of(name, size));
@@ -118,23 +118,23 @@ static bool rows_each(struct view *v, const struct object *o, uint64_t from, fie
 /* ---- maps ---- */
 
 struct maps {
-    struct elements_rows rows;
-    struct elements fields, due;
+    struct counted_map_rows rows;
+    struct counted_map fields, due;
 };
 
 /* To read them where they lie: there is nothing to end. */
 static void maps_of(struct view *v, const struct object *o, struct maps *m)
 {
     struct reader r = reader_of(o->string);
-    m->rows = (struct elements_rows){.view = v, .slot = o->slot, .objid = o->objid};
+    m->rows = (struct counted_map_rows){.view = v, .slot = o->slot, .objid = o->objid};
     (void)reader_varint(&r);
-    bool sound = elements_get(&m->fields, &m->rows, &r) && elements_get(&m->due, &m->rows, &r);
-    ASSERT(sound); /* the engine checks its checksums */
+    bool valid = counted_map_decode(&m->fields, &m->rows, &r) && counted_map_decode(&m->due, &m->rows, &r);
+    ASSERT(valid); /* the engine checks its checksums */
 }
 
 static struct bytes field_key(struct buf *key, struct bytes name)
 {
-    uint8_t order[COLLECTION_ORDER];
+    uint8_t order[COLLECTION_PREFIX_SIZE];
     be64_put(order, hash64(name, 0));
     buf_clear(key);
     buf_append(key, order, sizeof order);
@@ -148,11 +148,11 @@ static uint64_t value_split(struct bytes stored, struct bytes *value)
     struct reader r = reader_of(stored);
     uint64_t ms = reader_varint(&r);
     ASSERT(!r.bad);
-    *value = bytes_of(r.at, reader_left(&r));
+    *value = bytes_of(r.at, reader_remaining(&r));
     return ms;
 }
 
-static bool is_over(const struct view *v, uint64_t ms)
+static bool is_expired(const struct view *v, uint64_t ms)
 {
     return ms && ms < (uint64_t)v->now_ms; /* it lives through that millisecond */
 }
@@ -166,36 +166,36 @@ static struct bytes value_join(struct buf *out, uint64_t ms, struct bytes value)
 }
 
 /* How many are over. False: missed. */
-static bool count_over(struct maps *m, uint64_t *over)
+static bool count_expired(struct maps *m, uint64_t *expired)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint8_t now[8];
-    *over = 0;
+    *expired = 0;
     if (m->due.count == 0) return true;
     be64_put(now, (uint64_t)m->rows.view->now_ms);
-    (void)elements_from(&m->due, bytes_of(now, sizeof now), &p);
-    *over = p.rank;
+    (void)counted_map_seek(&m->due, bytes_of(now, sizeof now), &p);
+    *expired = p.rank;
     return !m->rows.view->missed;
 }
 
-static uint64_t due_first(struct elements *due)
+static uint64_t earliest_expiry(struct counted_map *due)
 {
-    struct elements_place p;
-    return due->count && elements_at(due, 0, &p) ? be64_get(p.key.data) : UINT64_MAX;
+    struct counted_map_cursor p;
+    return due->count && counted_map_at(due, 0, &p) ? be64_get(p.key.data) : UINT64_MAX;
 }
 
 static enum view_result maps_get(struct view *v, const struct object *o, struct bytes name,
                                  struct bytes *value, uint64_t *ms)
 {
     struct maps m;
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct buf key = {0};
     maps_of(v, o, &m);
-    bool there = elements_find(&m.fields, field_key(&key, name), &p);
-    if (there) *ms = value_split(p.value, value);
+    bool exists = counted_map_find(&m.fields, field_key(&key, name), &p);
+    if (exists) *ms = value_split(p.value, value);
     buf_deinit(&key);
     if (v->missed) return VIEW_MISS;
-    if (there && !is_over(v, *ms)) return VIEW_FOUND;
+    if (exists && !is_expired(v, *ms)) return VIEW_FOUND;
     *value = (struct bytes){0};
     return VIEW_ABSENT;
 }
@@ -204,15 +204,15 @@ static bool maps_each(struct view *v, const struct object *o, uint64_t from, fie
                       void *ctx)
 {
     struct maps m;
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct bytes value;
-    uint8_t order[COLLECTION_ORDER];
+    uint8_t order[COLLECTION_PREFIX_SIZE];
     maps_of(v, o, &m);
-    be64_put(order, from << PLACE_REST);
-    bool more = elements_from(&m.fields, bytes_of(order, sizeof order), &p);
-    for (; more; more = elements_next(&m.fields, &p)) {
+    be64_put(order, from << POSITION_SHIFT);
+    bool more = counted_map_seek(&m.fields, bytes_of(order, sizeof order), &p);
+    for (; more; more = counted_map_next(&m.fields, &p)) {
         uint64_t ms = value_split(p.value, &value);
-        if (!is_over(v, ms) && !each(ctx, collection_member(p.key), value)) break;
+        if (!is_expired(v, ms) && !each(ctx, collection_member(p.key), value)) break;
     }
     return !v->missed;
 }
@@ -225,9 +225,9 @@ bool fields_open(struct view *v, struct bytes key, struct object *o, struct repl
     if (object_get_typed(v, key, OBJECT_HASH, o, out) == OBJECT_MISSED) return false;
     if (o->type == OBJECT_NONE || !o->maps) return true;
     maps_of(v, o, &m);
-    bool over = is_over(v, due_first(&m.due));
+    bool expired = is_expired(v, earliest_expiry(&m.due));
     if (v->missed) return false;
-    if (!over || MUTANT(MUTANT_FIELD_RISES)) return true;
+    if (!expired || MUTANT(MUTANT_EXPIRED_FIELD_REAPPEARS)) return true;
     fields_sweep(v, key);
     return !v->missed && object_get(v, key, o) == OBJECT_OK;
 }
@@ -235,12 +235,12 @@ bool fields_open(struct view *v, struct bytes key, struct object *o, struct repl
 bool fields_count(struct view *v, const struct object *o, uint64_t *count)
 {
     struct maps m;
-    uint64_t over;
+    uint64_t expired;
     *count = o->count;
     if (o->type == OBJECT_NONE || !o->maps) return true;
     maps_of(v, o, &m);
-    if (!count_over(&m, &over)) return false;
-    *count -= over;
+    if (!count_expired(&m, &expired)) return false;
+    *count -= expired;
     return true;
 }
 
@@ -252,7 +252,7 @@ enum view_result fields_get(struct view *v, const struct object *o, struct bytes
     if (o->type == OBJECT_NONE) return VIEW_ABSENT;
     if (o->maps) return maps_get(v, o, name, value, &ms);
     if (!fields_packed(o)) return row_get(v, o, name, value);
-    struct place p = pack_find(o->string, name);
+    struct pack_range p = pack_find(o->string, name);
     *value = p.value;
     return p.found ? VIEW_FOUND : VIEW_ABSENT;
 }
@@ -276,7 +276,7 @@ bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_v
     if (o->maps) return maps_each(v, o, from, each, ctx);
     if (!fields_packed(o)) return rows_each(v, o, from, each, ctx);
     struct reader r = reader_of(o->string);
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         struct bytes name = reader_blob(&r), value = reader_blob(&r);
         if (!each(ctx, name, value)) return true;
     }
@@ -284,23 +284,23 @@ bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_v
     return true;
 }
 
-uint64_t fields_place(const struct object *o, struct bytes name)
+uint64_t fields_scan_position(const struct object *o, struct bytes name)
 {
     uint8_t first[8] = {0};
     if (fields_packed(o)) return 0;
-    if (o->maps) return hash64(name, 0) >> PLACE_REST;
+    if (o->maps) return hash64(name, 0) >> POSITION_SHIFT;
     if (name.size) memcpy(first, name.data, name.size < 8 ? name.size : 8);
-    return be64_get(first) >> PLACE_REST;
+    return be64_get(first) >> POSITION_SHIFT;
 }
 
 bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_visit *each, void *ctx)
 {
     struct maps m;
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct bytes value;
     if (o->type == OBJECT_NONE || !o->maps) return false;
     maps_of(v, o, &m);
-    if (is_over(v, due_first(&m.due)) || !elements_at(&m.fields, rank, &p)) return false;
+    if (is_expired(v, earliest_expiry(&m.due)) || !counted_map_at(&m.fields, rank, &p)) return false;
     (void)value_split(p.value, &value);
     (void)each(ctx, collection_member(p.key), value);
     return true;
@@ -311,14 +311,14 @@ bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_vis
 void fields_begin(struct fields_edit *e, struct view *v, const struct object *o)
 {
     e->v = v;
-    e->o = e->was = *o;
+    e->o = e->original = *o;
     e->changed = false;
-    e->turn = 0;
+    e->active_pack = 0;
     e->key = e->value = (struct buf){0};
     e->due_ms = UINT64_MAX;
     if (o->type == OBJECT_NONE || !o->maps) return;
-    collection_of(v, o, &e->maps);
-    e->due_ms = due_first(&e->maps.map[1]);
+    collection_open(v, o, &e->maps);
+    e->due_ms = earliest_expiry(&e->maps.map[1]);
 }
 
 static struct bytes due_key(struct buf *out, uint64_t ms, struct bytes field)
@@ -334,14 +334,14 @@ static struct bytes due_key(struct buf *out, uint64_t ms, struct bytes field)
 /* Moves the field, by its key in map 0, among those that expire. 0: it is not there. */
 static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, struct bytes field)
 {
-    struct elements *due = &e->maps.map[1];
-    struct elements_place p;
+    struct counted_map *due = &e->maps.map[1];
+    struct counted_map_cursor p;
     struct buf key = {0};
-    if (from_ms == to_ms || (!to_ms && MUTANT(MUTANT_FIELD_DUE))) return;
-    if (from_ms && elements_find(due, due_key(&key, from_ms, field), &p))
-        (void)elements_remove(due, p.rank, 1);
-    if (to_ms && !elements_find(due, due_key(&key, to_ms, field), &p))
-        (void)elements_insert(due, &p, buf_bytes(&key), (struct bytes){0});
+    if (from_ms == to_ms || (!to_ms && MUTANT(MUTANT_FIELD_KEEPS_OLD_EXPIRY))) return;
+    if (from_ms && counted_map_find(due, due_key(&key, from_ms, field), &p))
+        (void)counted_map_remove(due, p.rank, 1);
+    if (to_ms && !counted_map_find(due, due_key(&key, to_ms, field), &p))
+        (void)counted_map_insert(due, &p, buf_bytes(&key), (struct bytes){0});
     buf_deinit(&key);
 }
 
@@ -349,21 +349,21 @@ static void due_move(struct fields_edit *e, uint64_t from_ms, uint64_t to_ms, st
  * new: one that is over is not there. */
 static bool maps_put(struct fields_edit *e, struct bytes name, struct bytes value, uint64_t ms)
 {
-    struct elements *fields = &e->maps.map[0];
-    struct elements_place p;
+    struct counted_map *fields = &e->maps.map[0];
+    struct counted_map_cursor p;
     struct bytes old, key = field_key(&e->key, name);
     uint64_t was = 0;
-    bool there = elements_find(fields, key, &p);
-    if (there) was = value_split(p.value, &old);
-    bool over = is_over(e->v, was);
-    if (ms == UINT64_MAX) ms = over ? 0 : was;
+    bool exists = counted_map_find(fields, key, &p);
+    if (exists) was = value_split(p.value, &old);
+    bool expired = is_expired(e->v, was);
+    if (ms == UINT64_MAX) ms = expired ? 0 : was;
     struct bytes stored = value_join(&e->value, ms, value);
-    if (there)
-        (void)elements_replace(fields, &p, stored);
+    if (exists)
+        (void)counted_map_replace(fields, &p, stored);
     else
-        (void)elements_insert(fields, &p, key, stored);
+        (void)counted_map_insert(fields, &p, key, stored);
     due_move(e, was, ms, key);
-    return !there || over;
+    return !exists || expired;
 }
 
 static bool into_maps(void *ctx, struct bytes name, struct bytes value)
@@ -376,8 +376,8 @@ static bool into_maps(void *ctx, struct bytes name, struct bytes value)
 static void unpack(struct fields_edit *e)
 {
     struct object o = e->o;
-    collection_new(e->v, &e->was, OBJECT_HASH, &e->maps);
-    e->maps.o.expire_ms = e->was.expire_ms;
+    collection_new(e->v, &e->original, OBJECT_HASH, &e->maps);
+    e->maps.o.expire_ms = e->original.expire_ms;
     (void)fields_each(e->v, &o, 0, into_maps, e);
     e->o.maps = true;
     e->o.type = OBJECT_HASH;
@@ -404,7 +404,7 @@ bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n
     e->o.type = OBJECT_HASH;
     if (!e->o.maps && !fields_packed(&e->o)) return rows_put_all(e, pairs, n, added);
     for (; i < n && !e->o.maps; i++) {
-        struct place p = pack_find(e->o.string, pairs[2 * i]);
+        struct pack_range p = pack_find(e->o.string, pairs[2 * i]);
         if (!pack_change(e, &p, &pairs[2 * i], pairs[2 * i + 1])) break;
         e->o.count += !p.found;
         *added += !p.found;
@@ -432,32 +432,32 @@ void fields_put(struct fields_edit *e, struct bytes name, struct bytes value, bo
 enum view_result fields_edit_get(struct fields_edit *e, struct bytes name, struct bytes *value,
                                  int64_t *expire_ms)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     *value = (struct bytes){0};
     *expire_ms = -1;
     if (e->o.type == OBJECT_NONE || !e->o.maps) return fields_get(e->v, &e->o, name, value);
-    bool there = elements_find(&e->maps.map[0], field_key(&e->key, name), &p);
-    uint64_t ms = there ? value_split(p.value, value) : 0;
+    bool exists = counted_map_find(&e->maps.map[0], field_key(&e->key, name), &p);
+    uint64_t ms = exists ? value_split(p.value, value) : 0;
     if (ms) *expire_ms = (int64_t)ms;
     if (e->v->missed) return VIEW_MISS;
-    return there && !is_over(e->v, ms) ? VIEW_FOUND : VIEW_ABSENT;
+    return exists && !is_expired(e->v, ms) ? VIEW_FOUND : VIEW_ABSENT;
 }
 
 static enum view_result maps_delete(struct fields_edit *e, struct bytes name, struct bytes *value)
 {
-    struct elements *fields = &e->maps.map[0];
-    struct elements_place p;
+    struct counted_map *fields = &e->maps.map[0];
+    struct counted_map_cursor p;
     struct bytes key = field_key(&e->key, name);
-    bool there = elements_find(fields, key, &p);
+    bool exists = counted_map_find(fields, key, &p);
     if (e->v->missed) return VIEW_MISS;
-    if (!there) return VIEW_ABSENT;
+    if (!exists) return VIEW_ABSENT;
     uint64_t ms = value_split(p.value, value);
     buf_clear(&e->value);
     buf_append_bytes(&e->value, *value);
     *value = buf_bytes(&e->value);
-    if (!elements_remove(fields, p.rank, 1)) return VIEW_MISS;
+    if (!counted_map_remove(fields, p.rank, 1)) return VIEW_MISS;
     due_move(e, ms, 0, key);
-    if (!is_over(e->v, ms)) return VIEW_FOUND;
+    if (!is_expired(e->v, ms)) return VIEW_FOUND;
     *value = (struct bytes){0};
     return VIEW_ABSENT;
 }
@@ -474,7 +474,7 @@ enum view_result fields_delete(struct fields_edit *e, struct bytes name, struct 
         buf_append_bytes(&e->value, *value);
         row_delete(e->v, &e->o, name);
     } else {
-        struct place p = pack_find(e->o.string, name);
+        struct pack_range p = pack_find(e->o.string, name);
         if (!p.found) return VIEW_ABSENT;
         buf_clear(&e->value);
         buf_append_bytes(&e->value, p.value);
@@ -489,24 +489,24 @@ enum view_result fields_delete(struct fields_edit *e, struct bytes name, struct 
 
 void fields_expire(struct fields_edit *e, struct bytes name, int64_t expire_ms)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct bytes value;
     uint64_t ms = expire_ms < 0 ? 0 : (uint64_t)expire_ms;
     if (!e->o.maps && !ms) return;
     if (!e->o.maps) unpack(e);
     struct bytes key = field_key(&e->key, name);
-    if (!elements_find(&e->maps.map[0], key, &p)) return;
+    if (!counted_map_find(&e->maps.map[0], key, &p)) return;
     uint64_t was = value_split(p.value, &value);
-    (void)elements_replace(&e->maps.map[0], &p, value_join(&e->value, ms, value));
+    (void)counted_map_replace(&e->maps.map[0], &p, value_join(&e->value, ms, value));
     due_move(e, was, ms, key);
 }
 
-static void index_put(struct view *v, const struct object *o, uint64_t ms, bool there)
+static void index_put(struct view *v, const struct object *o, uint64_t ms, bool exists)
 {
     struct buf row = {0};
     if (ms == UINT64_MAX) return;
-    keys_fields(&row, o->slot, v->db, ms, o->key);
-    if (there)
+    keys_field_expiry(&row, o->slot, v->db, ms, o->key);
+    if (exists)
         view_put(v, buf_bytes(&row), (struct bytes){0});
     else
         view_del(v, buf_bytes(&row));
@@ -516,14 +516,14 @@ static void index_put(struct view *v, const struct object *o, uint64_t ms, bool 
 void fields_end(struct fields_edit *e)
 {
     if (e->o.type != OBJECT_NONE && e->o.maps) {
-        uint64_t due_ms = due_first(&e->maps.map[1]);
+        uint64_t due_ms = earliest_expiry(&e->maps.map[1]);
         collection_end(&e->maps);
         if (!e->v->missed && due_ms != e->due_ms) {
-            index_put(e->v, &e->was, e->due_ms, false);
-            index_put(e->v, &e->was, due_ms, true);
+            index_put(e->v, &e->original, e->due_ms, false);
+            index_put(e->v, &e->original, due_ms, true);
         }
     } else if (e->changed && !e->v->missed) {
-        object_put_collection(e->v, &e->was, &e->o);
+        object_put_collection(e->v, &e->original, &e->o);
     }
     buf_deinit(&e->key);
     buf_deinit(&e->value);
@@ -537,9 +537,9 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
     struct reader r = reader_of(blobs);
     uint64_t added;
     fields_begin(&e, v, &none);
-    e.was = *to;
+    e.original = *to;
     e.o.expire_ms = from->expire_ms;
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         struct bytes pair[2] = {reader_blob(&r)};
         pair[1] = reader_blob(&r);
         (void)fields_put_all(&e, pair, 1, &added);
@@ -551,46 +551,46 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
 
 /* ---- expiring ---- */
 
-#define SWEEP       64         /* fields at once, by whoever meets them; */
+#define SWEEP_ON_ACCESS       64         /* fields at once, by whoever meets them; */
 #define SWEEP_ROW   256        /* ... when their row is due */
 #define SWEEP_BYTES (1u << 20) /* of names and values at once, in both cases */
 
 /* Returns true if it deleted fields and more are due. */
-static bool sweep(struct view *v, struct bytes key, int most)
+static bool sweep(struct view *v, struct bytes key, int max)
 {
     struct object o;
     struct fields_edit e;
-    struct elements_place p;
+    struct counted_map_cursor p;
     if (object_get(v, key, &o) == OBJECT_MISSED || o.type != OBJECT_HASH || !o.maps) return false;
     fields_begin(&e, v, &o);
-    size_t facts = v->facts.size;
-    struct elements *due = &e.maps.map[1];
+    size_t facts = v->event_facts.size;
+    struct counted_map *due = &e.maps.map[1];
     size_t bytes = 0;
-    for (int i = 0; i < most && bytes < SWEEP_BYTES && is_over(v, due_first(due)); i++) {
+    for (int i = 0; i < max && bytes < SWEEP_BYTES && is_expired(v, earliest_expiry(due)); i++) {
         if (!i && !object_may_expire(v, key, v->now_ms)) break;
-        (void)elements_at(due, 0, &p);
+        (void)counted_map_at(due, 0, &p);
         struct bytes field = bytes_of(p.key.data + 8, p.key.size - 8);
-        if (!elements_find(&e.maps.map[0], field, &p)) break;
+        if (!counted_map_find(&e.maps.map[0], field, &p)) break;
         bytes += p.key.size + p.value.size;
-        if (!elements_remove(&e.maps.map[0], p.rank, 1) || !elements_remove(due, 0, 1)) break;
+        if (!counted_map_remove(&e.maps.map[0], p.rank, 1) || !counted_map_remove(due, 0, 1)) break;
     }
     uint64_t left = e.maps.map[0].count;
-    bool more = left < o.count && !v->missed && is_over(v, due_first(due));
+    bool more = left < o.count && !v->missed && is_expired(v, earliest_expiry(due));
     fields_end(&e);
-    v->facts.size = facts; /* it is not the command's doing */
-    if (left < o.count) events_tell(v, 'h', "hexpired", key);
-    if (!left) events_tell(v, 'g', "del", key);
+    v->event_facts.size = facts; /* it is not the command's doing */
+    if (left < o.count) notify_publish(v, 'h', "hexpired", key);
+    if (!left) notify_publish(v, 'g', "del", key);
     return more;
 }
 
 void fields_sweep(struct view *v, struct bytes key)
 {
-    (void)sweep(v, key, SWEEP);
+    (void)sweep(v, key, SWEEP_ON_ACCESS);
 }
 
 bool fields_sweep_row(struct view *v, struct bytes row)
 {
-    struct bytes key = keys_due_of(row).key;
+    struct bytes key = keys_expiry_parse(row).key;
     bool more = sweep(v, key, SWEEP_ROW);
     if (v->missed) return false;
     view_del(v, row); /* of a key that is gone, or has another one */
@@ -604,6 +604,6 @@ void fields_index(struct view *v, struct bytes key)
     struct maps m;
     if (object_get(v, key, &o) == OBJECT_MISSED || o.type != OBJECT_HASH || !o.maps) return;
     maps_of(v, &o, &m);
-    uint64_t due_ms = due_first(&m.due);
+    uint64_t due_ms = earliest_expiry(&m.due);
     if (!v->missed) index_put(v, &o, due_ms, true);
 }

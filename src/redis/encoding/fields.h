@@ -44,7 +44,7 @@ enum view_result fields_expiry(struct view *v, const struct object *o, struct by
 typedef bool fields_visit(void *ctx, struct bytes name, struct bytes value);
 bool fields_each(struct view *v, const struct object *o, uint64_t from, fields_visit *each,
                  void *ctx);
-uint64_t fields_place(const struct object *o, struct bytes name);
+uint64_t fields_scan_position(const struct object *o, struct bytes name);
 /* The one of this rank in that order, where that costs no walk. False: it would, or missed. */
 bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_visit *each,
                void *ctx);
@@ -55,9 +55,9 @@ bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_vis
  * given are not the view's. */
 struct fields_edit {
     struct view *v;
-    struct object o, was; /* o: packed, or rows; as it now stands */
+    struct object o, original; /* o: packed, or rows; as it now stands */
     bool changed;
-    uint8_t turn;
+    uint8_t active_pack;
     uint8_t pack[2][FIELDS_PACKED_MAX + 16]; /* o.string lies in one of them once it changed */
     struct collection maps;                  /* if o.maps */
     uint64_t due_ms;                         /* when the first field expired; UINT64_MAX: none */

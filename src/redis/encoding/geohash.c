@@ -4,7 +4,7 @@
 #include <math.h>
 
 #define RADIUS 6372797.560856 /* metres, as Redis has it */
-#define CELLS  ((double)((uint64_t)1 << EARTH_BITS))
+#define CELLS  ((double)((uint64_t)1 << GEOHASH_BITS))
 
 static double radians(double degrees)
 {
@@ -27,7 +27,7 @@ static uint64_t interleave(uint32_t low, uint32_t high)
     return both;
 }
 
-static uint32_t every_other(uint64_t bits)
+static uint32_t deinterleave(uint64_t bits)
 {
     uint32_t v = 0;
     for (int i = 0; i < 32; i++) v |= (uint32_t)(bits >> 2 * i & 1) << i;
@@ -48,15 +48,15 @@ static double middle_of(uint32_t cell, double max)
     return middle > max ? max : middle < -max ? -max : middle;
 }
 
-uint64_t earth_encode(struct earth_point p, double latitude_max)
+uint64_t geohash_encode(struct geohash_point p, double latitude_max)
 {
-    return interleave(cell_of(p.latitude, latitude_max), cell_of(p.longitude, EARTH_LONGITUDE_MAX));
+    return interleave(cell_of(p.latitude, latitude_max), cell_of(p.longitude, GEOHASH_LONGITUDE_MAX));
 }
 
-struct earth_point earth_decode(uint64_t score)
+struct geohash_point geohash_decode(uint64_t score)
 {
-    return (struct earth_point){middle_of(every_other(score >> 1), EARTH_LONGITUDE_MAX),
-                                middle_of(every_other(score), EARTH_LATITUDE_MAX)};
+    return (struct geohash_point){middle_of(deinterleave(score >> 1), GEOHASH_LONGITUDE_MAX),
+                                middle_of(deinterleave(score), GEOHASH_LATITUDE_MAX)};
 }
 
 /* ---- distances ---- */
@@ -67,7 +67,7 @@ static double distance_north(double from, double to)
 }
 
 /* Haversine. */
-double earth_distance(struct earth_point a, struct earth_point b)
+double geohash_distance(struct geohash_point a, struct geohash_point b)
 {
     double v = sin((radians(b.longitude) - radians(a.longitude)) / 2);
     if (v == 0) return distance_north(a.latitude, b.latitude);
@@ -75,27 +75,27 @@ double earth_distance(struct earth_point a, struct earth_point b)
     return 2 * RADIUS * asin(sqrt(u * u + cos(from) * cos(to) * v * v));
 }
 
-bool earth_has(const struct earth_shape *s, struct earth_point p, double *distance)
+bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point p, double *distance)
 {
-    struct earth_point east = {s->center.longitude, p.latitude};
+    struct geohash_point east = {s->center.longitude, p.latitude};
     if (s->box && (distance_north(s->center.latitude, p.latitude) > s->height / 2 ||
-                   earth_distance(p, east) > s->width / 2))
+                   geohash_distance(p, east) > s->width / 2))
         return false;
-    *distance = earth_distance(s->center, p);
+    *distance = geohash_distance(s->center, p);
     return s->box || *distance <= s->radius;
 }
 
 /* ---- covering a shape ---- */
 
-struct sides {
+struct bounding_box {
     double south, north, half_width; /* degrees */
 };
 
 /* What a shape lies in, and a bit more: millimetres, for rounding. */
-static struct sides sides_of(const struct earth_shape *s)
+static struct bounding_box bounding_box_of(const struct geohash_shape *s)
 {
     double up = (s->box ? s->height / 2 : s->radius) / RADIUS, latitude = s->center.latitude;
-    struct sides in = {latitude - degrees(up), latitude + degrees(up), 180};
+    struct bounding_box in = {latitude - degrees(up), latitude + degrees(up), 180};
     double farthest = radians(fmax(fabs(in.south), fabs(in.north))); /* from the equator */
     if (farthest >= M_PI / 2) return in;                             /* all round a pole */
     double sine = s->box ? sin(fmin(s->width / 4 / RADIUS, M_PI / 2)) / cos(farthest)
@@ -107,7 +107,7 @@ static struct sides sides_of(const struct earth_shape *s)
     return in;
 }
 
-static void add_range(struct earth_range *ranges, unsigned *count, struct earth_range r)
+static void add_range(struct geohash_range *ranges, unsigned *count, struct geohash_range r)
 {
     unsigned at = *count;
     for (; at && ranges[at - 1].from > r.from; at--) ranges[at] = ranges[at - 1];
@@ -116,30 +116,30 @@ static void add_range(struct earth_range *ranges, unsigned *count, struct earth_
 }
 
 /* The finest cells of which three in each direction are enough. */
-unsigned earth_cover(const struct earth_shape *s, struct earth_range ranges[EARTH_RANGES])
+unsigned geohash_cover(const struct geohash_shape *s, struct geohash_range ranges[GEOHASH_RANGES_MAX])
 {
-    struct sides in = sides_of(s);
-    unsigned count = 0, kept = 0, up = 0;
-    int64_t west = 0, east = 0, south = 0, north = 0, round = 0;
-    int64_t bottom = cell_of(in.south, EARTH_LATITUDE_MAX),
-            top = cell_of(in.north, EARTH_LATITUDE_MAX);
+    struct bounding_box in = bounding_box_of(s);
+    unsigned count = 0, kept = 0, shift = 0;
+    int64_t west = 0, east = 0, south = 0, north = 0, columns = 0;
+    int64_t bottom = cell_of(in.south, GEOHASH_LATITUDE_MAX),
+            top = cell_of(in.north, GEOHASH_LATITUDE_MAX);
     double left = s->center.longitude - in.half_width, right = s->center.longitude + in.half_width;
-    for (;; up++) { /* cells of 2^up of the smallest in each direction */
-        ASSERT(up < EARTH_BITS);
-        round = (int64_t)1 << (EARTH_BITS - up); /* so many go round the earth */
-        west = (int64_t)floor((left + 180) / 360 * CELLS) >> up;
-        east = (int64_t)floor((right + 180) / 360 * CELLS) >> up;
-        south = bottom >> up;
-        north = top >> up;
-        if (east - west >= round) west = 0, east = round - 1;
+    for (;; shift++) { /* cells of 2^up of the smallest in each direction */
+        ASSERT(shift < GEOHASH_BITS);
+        columns = (int64_t)1 << (GEOHASH_BITS - shift); /* so many go round the earth */
+        west = (int64_t)floor((left + 180) / 360 * CELLS) >> shift;
+        east = (int64_t)floor((right + 180) / 360 * CELLS) >> shift;
+        south = bottom >> shift;
+        north = top >> shift;
+        if (east - west >= columns) west = 0, east = columns - 1;
         if (east - west < 3 && north - south < 3) break;
     }
     for (int64_t y = south; y <= north; y++)
         for (int64_t x = west; x <= east; x++) {
-            uint64_t cell = interleave((uint32_t)y, (uint32_t)(x & (round - 1)));
-            add_range(ranges, &count, (struct earth_range){cell << 2 * up, (cell + 1) << 2 * up});
+            uint64_t cell = interleave((uint32_t)y, (uint32_t)(x & (columns - 1)));
+            add_range(ranges, &count, (struct geohash_range){cell << 2 * shift, (cell + 1) << 2 * shift});
         }
-    ASSERT(count && count <= EARTH_RANGES);
+    ASSERT(count && count <= GEOHASH_RANGES_MAX);
     for (unsigned i = 1; i < count; i++) {
         if (ranges[i].from == ranges[kept].to)
             ranges[kept].to = ranges[i].to;

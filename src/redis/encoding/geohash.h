@@ -8,36 +8,36 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define EARTH_BITS          26
-#define EARTH_LATITUDE_MAX  85.05112878 /* Web Mercator's: the map is a square */
-#define EARTH_LONGITUDE_MAX 180.0
+#define GEOHASH_BITS          26
+#define GEOHASH_LATITUDE_MAX  85.05112878 /* Web Mercator's: the map is a square */
+#define GEOHASH_LONGITUDE_MAX 180.0
 
-struct earth_point {
+struct geohash_point {
     double longitude, latitude; /* degrees */
 };
 
 /* Latitudes are from -latitude_max to that: EARTH_LATITUDE_MAX, but in GEOHASH 90. */
-uint64_t earth_encode(struct earth_point p, double latitude_max);
+uint64_t geohash_encode(struct geohash_point p, double latitude_max);
 /* The middle of the smallest square. */
-struct earth_point earth_decode(uint64_t score);
+struct geohash_point geohash_decode(uint64_t score);
 
 /* In metres, on a sphere. */
-double earth_distance(struct earth_point a, struct earth_point b);
+double geohash_distance(struct geohash_point a, struct geohash_point b);
 
-struct earth_shape {
-    struct earth_point center;
+struct geohash_shape {
+    struct geohash_point center;
     bool box;
     double radius, width, height; /* metres */
 };
 /* Is it in the shape? Then how far from its center. */
-bool earth_has(const struct earth_shape *s, struct earth_point p, double *distance);
+bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point p, double *distance);
 
 /* Ranges [from, to) of scores that together have all places of the shape, and more; rising, apart.
  */
-#define EARTH_RANGES 9
-struct earth_range {
+#define GEOHASH_RANGES_MAX 9
+struct geohash_range {
     uint64_t from, to;
 };
-unsigned earth_cover(const struct earth_shape *s, struct earth_range ranges[EARTH_RANGES]);
+unsigned geohash_cover(const struct geohash_shape *s, struct geohash_range ranges[GEOHASH_RANGES_MAX]);
 
 #endif

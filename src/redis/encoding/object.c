@@ -16,14 +16,14 @@
  * `size_max` is what will be written. */
 struct scratch {
     struct buf buf;
-    uint8_t room[512];
+    uint8_t stack[512];
 };
 
 static struct buf *scratch_init(struct scratch *s, size_t size_max)
 {
     s->buf = (struct buf){0};
-    if (size_max <= sizeof s->room)
-        s->buf = (struct buf){s->room, 0, sizeof s->room};
+    if (size_max <= sizeof s->stack)
+        s->buf = (struct buf){s->stack, 0, sizeof s->stack};
     else
         (void)buf_reserve(&s->buf, size_max);
     return &s->buf;
@@ -32,7 +32,7 @@ static struct buf *scratch_init(struct scratch *s, size_t size_max)
 static void scratch_deinit(struct scratch *s, size_t size_max)
 {
     ASSERT(s->buf.size <= size_max);
-    if (s->buf.data != s->room) buf_deinit(&s->buf);
+    if (s->buf.data != s->stack) buf_deinit(&s->buf);
 }
 
 /* ---- meta values ---- */
@@ -64,14 +64,14 @@ static bool decode_value(struct bytes value, struct object *o)
     if (value.data[1] & FLAG_PACKED) {
         struct reader r = {p, end, false};
         o->count = reader_varint(&r);
-        o->string = bytes_of(r.at, reader_left(&r));
+        o->string = bytes_of(r.at, reader_remaining(&r));
         return o->type >= OBJECT_HASH && !r.bad && o->count != 0;
     }
     if (o->maps) {
         struct reader r = {p, end, false};
         o->objid = reader_u64(&r);
         o->count = reader_varint(&r);
-        o->string = bytes_of(r.at, reader_left(&r));
+        o->string = bytes_of(r.at, reader_remaining(&r));
         return !r.bad && o->objid != 0 && o->count != 0;
     }
     bool is_long = value.data[1] & FLAG_LONG;
@@ -89,7 +89,7 @@ bool object_decode(struct bytes meta_key, struct bytes meta_value, struct object
 {
     if (!keys_is_meta(meta_key)) return false;
     o->slot = be16_get(meta_key.data);
-    o->key = keys_user(meta_key, KEYS_META_HEAD);
+    o->key = keys_suffix(meta_key, KEYS_META_HEAD);
     return o->slot < SLOT_COUNT && decode_value(meta_value, o);
 }
 
@@ -127,20 +127,20 @@ void object_encode(struct buf *out, const struct object *o, uint64_t objid)
 
 static void expire(struct view *v, const struct object *o)
 {
-    size_t facts = v->facts.size;
+    size_t facts = v->event_facts.size;
     object_delete(v, o);
     v->expired++;
-    v->facts.size = facts; /* it is not the command's doing */
-    events_tell(v, 'x', "expired", o->key);
+    v->event_facts.size = facts; /* it is not the command's doing */
+    notify_publish(v, 'x', "expired", o->key);
 }
 
 bool object_may_expire(struct view *v, struct bytes key, int64_t ms)
 {
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
-    bool locked = v->locks && locks_bar(v->locks, key, LOCK_EXCLUSIVE);
-    bool held = locked && !v->locking && locks_read_by(v->locks, key, ms);
+    bool locked = v->locks && locks_conflict(v->locks, key, LOCK_EXCLUSIVE);
+    bool read_while_live = locked && !v->locking && locks_read_by(v->locks, key, ms);
     assert_resume(scope);
-    if (held && !MUTANT(MUTANT_EXPIRED_LOCKED)) view_refuse_locked(v, key, true);
+    if (read_while_live && !MUTANT(MUTANT_EXPIRED_LOCKED)) view_refuse_locked(v, key, true);
     return !locked;
 }
 
@@ -157,19 +157,19 @@ enum object_result object_get(struct view *v, struct bytes key, struct object *o
     scratch_deinit(&s, size);
 
     if (r == VIEW_MISS) return OBJECT_MISSED;
-    v->absent += r == VIEW_ABSENT;
-    if (r == VIEW_ABSENT) return events_note(v, EVENT_ABSENT, key), OBJECT_OK;
-    bool sound = decode_value(value, o);
-    ASSERT(sound); /* the engine checks its checksums: what it returns is what we wrote */
-    bool there = o->expire_ms < 0 || v->now_ms <= o->expire_ms;
-    v->hits += there;
-    if (there) return OBJECT_OK;
-    v->absent++;
+    v->keys_absent += r == VIEW_ABSENT;
+    if (r == VIEW_ABSENT) return notify_record(v, EVENT_ABSENT, key), OBJECT_OK;
+    bool valid = decode_value(value, o);
+    ASSERT(valid); /* the engine checks its checksums: what it returns is what we wrote */
+    bool live = o->expire_ms < 0 || v->now_ms <= o->expire_ms;
+    v->hits += live;
+    if (live) return OBJECT_OK;
+    v->keys_absent++;
     if (object_may_expire(v, key, o->expire_ms))
         expire(v, o);
     else if (v->missed)
         return OBJECT_MISSED;
-    events_note(v, EVENT_ABSENT, key);
+    notify_record(v, EVENT_ABSENT, key);
     *o = (struct object){.slot = o->slot, .key = key, .expire_ms = -1};
     return OBJECT_OK;
 }
@@ -205,7 +205,7 @@ const char *object_type_name(uint8_t type)
 static void index_expiry(struct view *v, const struct object *o, int64_t from_ms, int64_t to_ms)
 {
     struct scratch s;
-    size_t size = KEYS_DB_DUE_HEAD + o->key.size;
+    size_t size = KEYS_DB_EXPIRY_HEAD + o->key.size;
 
     if (from_ms == to_ms) return;
     struct buf *record = scratch_init(&s, size);
@@ -248,12 +248,12 @@ static void put_meta(struct view *v, const struct object *o)
     scratch_deinit(&s, key_size);
 }
 
-static inline void note_put(struct view *v, const struct object *was, int64_t expire_ms)
+static inline void note_put(struct view *v, const struct object *original, int64_t expire_ms)
 {
     if (!v->events) return;
-    bool expires = expire_ms >= 0 && expire_ms != was->expire_ms;
-    events_add(v, EVENT_WROTE | (was->type ? 0 : EVENT_NEW) | (expires ? EVENT_EXPIRES : 0),
-               was->key);
+    bool expires = expire_ms >= 0 && expire_ms != original->expire_ms;
+    notify_add(v, EVENT_WROTE | (original->type ? 0 : EVENT_NEW) | (expires ? EVENT_EXPIRES : 0),
+               original->key);
 }
 
 void object_put_string(struct view *v, const struct object *o, struct bytes value,
@@ -272,32 +272,32 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
     if (o->type == OBJECT_NONE) view_count(v, o->slot, 1);
 }
 
-void object_put_collection(struct view *v, const struct object *was, struct object *o)
+void object_put_collection(struct view *v, const struct object *original, struct object *o)
 {
     ASSERT(o->type != OBJECT_NONE && (o->type != OBJECT_STRING || o->objid) &&
-           o->slot == was->slot);
-    note_put(v, was, o->expire_ms);
+           o->slot == original->slot);
+    note_put(v, original, o->expire_ms);
     if (o->count == 0) {
-        struct object bare = *was;
+        struct object bare = *original;
         bare.objid =
             0; /* the caller has deleted the elements one by one: there is nothing to throw away */
         object_delete(v, &bare);
         return;
     }
-    bool same = was->type == o->type && was->objid == o->objid && was->count == o->count &&
-                was->expire_ms == o->expire_ms;
+    bool same = original->type == o->type && original->objid == o->objid && original->count == o->count &&
+                original->expire_ms == o->expire_ms;
     if (same && o->objid && !o->maps) return; /* only elements changed */
     put_meta(v, o); /* first: what is packed may be borrowed until the next write */
-    if (was->objid != o->objid) trash_elements(v, was);
-    index_expiry(v, was, was->expire_ms, o->expire_ms);
-    if (was->type == OBJECT_NONE) view_count(v, o->slot, 1);
+    if (original->objid != o->objid) trash_elements(v, original);
+    index_expiry(v, original, original->expire_ms, o->expire_ms);
+    if (original->type == OBJECT_NONE) view_count(v, o->slot, 1);
 }
 
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
 {
     int64_t was_ms = o->expire_ms;
     ASSERT(o->type != OBJECT_NONE);
-    events_note(v, expire_ms < 0 ? EVENT_PERSISTS : EVENT_EXPIRES, o->key);
+    notify_record(v, expire_ms < 0 ? EVENT_PERSISTS : EVENT_EXPIRES, o->key);
     o->expire_ms = expire_ms;
     put_meta(v, o);
     index_expiry(v, o, was_ms, expire_ms);
@@ -316,5 +316,5 @@ void object_delete(struct view *v, const struct object *o)
     index_expiry(v, o, o->expire_ms, -1);
     trash_elements(v, o);
     view_count(v, o->slot, -1);
-    events_note(v, EVENT_GONE, o->key);
+    notify_record(v, EVENT_DELETED, o->key);
 }

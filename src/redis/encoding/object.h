@@ -65,7 +65,7 @@ void object_put_string(struct view *v, const struct object *o, struct bytes valu
 /* Writes the meta of a collection, or of a long string (type, objid, count, what is packed, expiry)
  * as they now stand in o; deletes the key if count is 0: then the caller has deleted the elements,
  * and only the key goes. `was` is what object_get gave. */
-void object_put_collection(struct view *v, const struct object *was, struct object *o);
+void object_put_collection(struct view *v, const struct object *original, struct object *o);
 /* Changes only the expiry; counts as a write for WATCH even if it is the same, as with Redis.
  * o->string is no longer valid afterwards. */
 void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms);

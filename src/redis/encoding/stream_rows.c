@@ -7,14 +7,14 @@
 
 /* ---- ids ---- */
 
-bool stream_id_up(struct stream_id *id)
+bool stream_id_increment(struct stream_id *id)
 {
     if (id->ms == UINT64_MAX && id->seq == UINT64_MAX) return false;
     if (++id->seq == 0) id->ms++;
     return true;
 }
 
-bool stream_id_down(struct stream_id *id)
+bool stream_id_decrement(struct stream_id *id)
 {
     if (stream_id_is_zero(*id)) return false;
     if (id->seq-- == 0) id->ms--;
@@ -79,7 +79,7 @@ bool stream_id_parse_start(struct bytes text, struct stream_id *id, struct reply
 {
     bool open;
     if (!parse_end(text, 0, id, &open, out)) return false;
-    if (!open || stream_id_up(id)) return true;
+    if (!open || stream_id_increment(id)) return true;
     reply_error(out, "ERR invalid start ID for the interval");
     return false;
 }
@@ -88,7 +88,7 @@ bool stream_id_parse_end(struct bytes text, struct stream_id *id, struct reply *
 {
     bool open;
     if (!parse_end(text, UINT64_MAX, id, &open, out)) return false;
-    if (!open || stream_id_down(id)) return true;
+    if (!open || stream_id_decrement(id)) return true;
     reply_error(out, "ERR invalid end ID for the interval");
     return false;
 }
@@ -117,42 +117,42 @@ static struct stream_id get_id(struct reader *r)
 
 bool stream_get(struct view *v, struct bytes key, struct stream *s, struct reply *out)
 {
-    struct elements_place p;
-    *s = (struct stream){.once_s = 100, .once_most = 100};
+    struct counted_map_cursor p;
+    *s = (struct stream){.idmp_duration_s = 100, .idmp_max_size = 100};
     if (!collection_get(v, key, OBJECT_STREAM, &s->c, out)) return false;
-    s->there = s->c.map[1].count && elements_at(&s->c.map[1], 0, &p);
-    if (!s->there) return true;
+    s->exists = s->c.map[1].count && counted_map_at(&s->c.map[1], 0, &p);
+    if (!s->exists) return true;
     struct reader r = reader_of(p.value);
     s->last = get_id(&r);
-    s->erased = get_id(&r);
+    s->max_deleted = get_id(&r);
     s->added = reader_varint(&r);
-    s->numbers = reader_varint(&r);
-    s->once_s = reader_varint(&r);
-    s->once_most = reader_varint(&r);
+    s->last_number = reader_varint(&r);
+    s->idmp_duration_s = reader_varint(&r);
+    s->idmp_max_size = reader_varint(&r);
     ASSERT(!r.bad);
     return true;
 }
 
-static void put_self(struct stream *s)
+static void put_metadata(struct stream *s)
 {
-    struct elements *e = &s->c.map[1];
-    struct elements_place p;
+    struct counted_map *e = &s->c.map[1];
+    struct counted_map_cursor p;
     buf_clear(&s->value);
     put_id(&s->value, s->last);
-    put_id(&s->value, s->erased);
+    put_id(&s->value, s->max_deleted);
     buf_varint(&s->value, s->added);
-    buf_varint(&s->value, s->numbers);
-    buf_varint(&s->value, s->once_s);
-    buf_varint(&s->value, s->once_most);
-    if (!elements_at(e, 0, &p))
-        (void)elements_insert(e, &p, (struct bytes){0}, buf_bytes(&s->value));
+    buf_varint(&s->value, s->last_number);
+    buf_varint(&s->value, s->idmp_duration_s);
+    buf_varint(&s->value, s->idmp_max_size);
+    if (!counted_map_at(e, 0, &p))
+        (void)counted_map_insert(e, &p, (struct bytes){0}, buf_bytes(&s->value));
     else if (!bytes_equal(p.value, buf_bytes(&s->value)))
-        (void)elements_replace(e, &p, buf_bytes(&s->value));
+        (void)counted_map_replace(e, &p, buf_bytes(&s->value));
 }
 
 void stream_end(struct stream *s)
 {
-    if (s->there) put_self(s);
+    if (s->exists) put_metadata(s);
     collection_end(&s->c);
     buf_deinit(&s->key);
     buf_deinit(&s->value);
@@ -164,16 +164,16 @@ struct id_key {
     uint8_t data[16];
 };
 
-static struct bytes id_key(struct stream_id id, struct id_key *room)
+static struct bytes id_key(struct stream_id id, struct id_key *scratch)
 {
     for (int i = 0; i < 8; i++) {
-        room->data[i] = (uint8_t)(id.ms >> (56 - 8 * i));
-        room->data[8 + i] = (uint8_t)(id.seq >> (56 - 8 * i));
+        scratch->data[i] = (uint8_t)(id.ms >> (56 - 8 * i));
+        scratch->data[8 + i] = (uint8_t)(id.seq >> (56 - 8 * i));
     }
-    return bytes_of(room->data, sizeof room->data);
+    return bytes_of(scratch->data, sizeof scratch->data);
 }
 
-struct stream_id stream_entry_id(const struct elements_place *p)
+struct stream_id stream_entry_id(const struct counted_map_cursor *p)
 {
     struct stream_id id = {0};
     ASSERT(p->key.size == sizeof(struct id_key));
@@ -187,9 +187,9 @@ struct stream_id stream_entry_id(const struct elements_place *p)
 /* How many entries come before this id. */
 static uint64_t rank_of(struct stream *s, struct stream_id id)
 {
-    struct id_key room;
-    struct elements_place p;
-    (void)elements_from(&s->c.map[0], id_key(id, &room), &p);
+    struct id_key scratch;
+    struct counted_map_cursor p;
+    (void)counted_map_seek(&s->c.map[0], id_key(id, &scratch), &p);
     return p.rank;
 }
 
@@ -197,58 +197,58 @@ struct stream_span stream_between(struct stream *s, struct stream_id from, struc
 {
     if (stream_id_compare(from, to) > 0) return (struct stream_span){0};
     struct stream_span span = {.rank = rank_of(s, from)};
-    uint64_t end = stream_id_up(&to) ? rank_of(s, to) : stream_length(s);
+    uint64_t end = stream_id_increment(&to) ? rank_of(s, to) : stream_length(s);
     if (!s->c.rows.view->missed) span.count = end - span.rank;
     return span;
 }
 
-bool stream_entry_at(struct stream *s, uint64_t rank, struct elements_place *p)
+bool stream_entry_at(struct stream *s, uint64_t rank, struct counted_map_cursor *p)
 {
-    return elements_at(&s->c.map[0], rank, p);
+    return counted_map_at(&s->c.map[0], rank, p);
 }
 
-bool stream_find(struct stream *s, struct stream_id id, struct elements_place *p)
+bool stream_find(struct stream *s, struct stream_id id, struct counted_map_cursor *p)
 {
-    struct id_key room;
-    return elements_find(&s->c.map[0], id_key(id, &room), p);
+    struct id_key scratch;
+    return counted_map_find(&s->c.map[0], id_key(id, &scratch), p);
 }
 
 void stream_append(struct stream *s, struct stream_id id, struct bytes fields)
 {
-    struct id_key room;
-    struct elements_place p;
+    struct id_key scratch;
+    struct counted_map_cursor p;
     ASSERT(stream_id_compare(id, s->last) > 0);
     (void)stream_entry_at(s, stream_length(s), &p);
-    (void)elements_insert(&s->c.map[0], &p, id_key(id, &room), fields);
+    (void)counted_map_insert(&s->c.map[0], &p, id_key(id, &scratch), fields);
     s->last = id;
     s->added++;
-    s->there = true;
+    s->exists = true;
 }
 
 void stream_remove(struct stream *s, uint64_t rank, uint64_t count)
 {
-    if (count && !s->c.rows.view->missed) (void)elements_remove(&s->c.map[0], rank, count);
+    if (count && !s->c.rows.view->missed) (void)counted_map_remove(&s->c.map[0], rank, count);
 }
 
-void stream_reply_entry(const struct elements_place *p, struct reply *out)
+void stream_reply_entry(const struct counted_map_cursor *p, struct reply *out)
 {
     uint64_t count = 0;
     struct reader r = reader_of(p->value);
-    for (; reader_left(&r); count++) (void)reader_blob(&r);
+    for (; reader_remaining(&r); count++) (void)reader_blob(&r);
     reply_array(out, 2);
     stream_reply_id(stream_entry_id(p), out);
     reply_array(out, count);
     for (r = reader_of(p->value); count; count--) reply_bulk(out, reader_blob(&r));
 }
 
-void stream_reply_span(struct stream *s, struct stream_span span, bool back, struct reply *out)
+void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, struct reply *out)
 {
-    struct elements *e = &s->c.map[0];
-    struct elements_place p;
+    struct counted_map *e = &s->c.map[0];
+    struct counted_map_cursor p;
     reply_array(out, span.count);
-    bool more = span.count && elements_at(e, back ? span.rank + span.count - 1 : span.rank, &p);
+    bool more = span.count && counted_map_at(e, reverse ? span.rank + span.count - 1 : span.rank, &p);
     for (uint64_t n = span.count; more;
-         more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
+         more = reverse ? counted_map_prev(e, &p) : counted_map_next(e, &p)) {
         stream_reply_entry(&p, out);
         if (--n == 0) break;
     }
@@ -256,7 +256,7 @@ void stream_reply_span(struct stream *s, struct stream_span span, bool back, str
 
 /* ---- the map of groups ---- */
 
-enum kind { CONSUMER = 'c', GROUP = 'g', TOKEN = 'i', NUMBER = 'n', ONCE = 'o', PENDING = 'p' };
+enum kind { CONSUMER = 'c', GROUP = 'g', TOKEN = 'i', NUMBER = 'n', TOKEN_BY_ID = 'o', PENDING = 'p' };
 
 /* So that they are in order. */
 static void put_number(struct buf *out, uint64_t n)
@@ -283,44 +283,44 @@ static struct buf *key_of(struct stream *s, enum kind kind, uint64_t number)
     return &s->key;
 }
 
-static void key_pending(struct stream *s, uint64_t of, struct stream_id id)
+static void key_pending(struct stream *s, uint64_t owner, struct stream_id id)
 {
-    struct buf *key = key_of(s, PENDING, of);
+    struct buf *key = key_of(s, PENDING, owner);
     put_number(key, id.ms);
     put_number(key, id.seq);
 }
 
-static bool find(struct stream *s, struct elements_place *p)
+static bool find(struct stream *s, struct counted_map_cursor *p)
 {
-    return elements_find(&s->c.map[2], buf_bytes(&s->key), p);
+    return counted_map_find(&s->c.map[2], buf_bytes(&s->key), p);
 }
 
 /* Puts s->value under s->key. */
 static void put(struct stream *s)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct bytes value = buf_bytes(&s->value);
     if (!find(s, &p))
-        (void)elements_insert(&s->c.map[2], &p, buf_bytes(&s->key), value);
+        (void)counted_map_insert(&s->c.map[2], &p, buf_bytes(&s->key), value);
     else if (!bytes_equal(p.value, value))
-        (void)elements_replace(&s->c.map[2], &p, value);
+        (void)counted_map_replace(&s->c.map[2], &p, value);
 }
 
 static void drop(struct stream *s)
 {
-    struct elements_place p;
-    if (find(s, &p)) (void)elements_remove(&s->c.map[2], p.rank, 1);
+    struct counted_map_cursor p;
+    if (find(s, &p)) (void)counted_map_remove(&s->c.map[2], p.rank, 1);
 }
 
 static uint64_t rank_of_key(struct stream *s)
 {
-    struct elements_place p;
-    (void)elements_from(&s->c.map[2], buf_bytes(&s->key), &p);
+    struct counted_map_cursor p;
+    (void)counted_map_seek(&s->c.map[2], buf_bytes(&s->key), &p);
     return p.rank;
 }
 
 /* What begins with s->key, which is void then. */
-static struct stream_span below(struct stream *s)
+static struct stream_span prefix_span(struct stream *s)
 {
     struct stream_span span = {.rank = rank_of_key(s)};
     uint8_t *last = s->key.data + s->key.size - 1;
@@ -330,17 +330,17 @@ static struct stream_span below(struct stream *s)
     return span;
 }
 
-static void drop_below(struct stream *s)
+static void drop_prefix(struct stream *s)
 {
-    struct stream_span span = below(s);
-    if (span.count) (void)elements_remove(&s->c.map[2], span.rank, span.count);
+    struct stream_span span = prefix_span(s);
+    if (span.count) (void)counted_map_remove(&s->c.map[2], span.rank, span.count);
 }
 
 /* The key at this rank, behind its letter. */
 static bool read_at(struct stream *s, uint64_t rank, struct reader *key, struct bytes *value)
 {
-    struct elements_place p;
-    if (!elements_at(&s->c.map[2], rank, &p)) return false;
+    struct counted_map_cursor p;
+    if (!counted_map_at(&s->c.map[2], rank, &p)) return false;
     *key = reader_of(p.key);
     (void)reader_u8(key);
     *value = p.value;
@@ -354,14 +354,14 @@ static void read_group(struct bytes value, struct stream_group *g)
     struct reader r = reader_of(value);
     g->number = reader_varint(&r);
     g->last = get_id(&r);
-    g->read = (int64_t)(reader_varint(&r) - 1);
+    g->entries_read = (int64_t)(reader_varint(&r) - 1);
     ASSERT(!r.bad && g->number);
 }
 
 struct stream_span stream_groups(struct stream *s)
 {
     (void)key_of(s, GROUP, 0);
-    return below(s);
+    return prefix_span(s);
 }
 
 bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g)
@@ -369,14 +369,14 @@ bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g)
     struct reader key;
     struct bytes value;
     if (!read_at(s, rank, &key, &value)) return false;
-    g->name = bytes_of(key.at, reader_left(&key));
+    g->name = bytes_of(key.at, reader_remaining(&key));
     read_group(value, g);
     return true;
 }
 
 bool stream_group_find(struct stream *s, struct bytes name, struct stream_group *g)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     *g = (struct stream_group){.name = name};
     buf_append_bytes(key_of(s, GROUP, 0), name);
     if (!find(s, &p)) return false;
@@ -386,12 +386,12 @@ bool stream_group_find(struct stream *s, struct bytes name, struct stream_group 
 
 void stream_group_put(struct stream *s, struct stream_group *g)
 {
-    if (!g->number) g->number = ++s->numbers;
+    if (!g->number) g->number = ++s->last_number;
     buf_append_bytes(key_of(s, GROUP, 0), g->name);
     buf_clear(&s->value);
     buf_varint(&s->value, g->number);
     put_id(&s->value, g->last);
-    buf_varint(&s->value, (uint64_t)g->read + 1);
+    buf_varint(&s->value, (uint64_t)g->entries_read + 1);
     put(s);
 }
 
@@ -401,51 +401,51 @@ void stream_group_drop(struct stream *s, const struct stream_group *g)
     struct stream_span all = stream_consumers(s, g);
     for (uint64_t i = 0; i < all.count && stream_consumer_at(s, all.rank + i, &c); i++) {
         (void)key_of(s, PENDING, c.number); /* behind the consumers: their ranks stay */
-        drop_below(s);
+        drop_prefix(s);
         (void)key_of(s, NUMBER, c.number);
         drop(s);
     }
     (void)key_of(s, PENDING, g->number);
-    drop_below(s);
+    drop_prefix(s);
     buf_append_bytes(key_of(s, GROUP, 0), g->name);
     drop(s);
     (void)key_of(s, CONSUMER, g->number);
-    drop_below(s);
+    drop_prefix(s);
 }
 
 /* Was one deleted by its name that came after the first one of now, and is not before this id? */
 static bool has_gap(struct stream *s, struct stream_id from)
 {
-    struct elements_place p;
-    return stream_length(s) && stream_id_compare(s->erased, from) >= 0 &&
-           stream_entry_at(s, 0, &p) && stream_id_compare(s->erased, stream_entry_id(&p)) >= 0;
+    struct counted_map_cursor p;
+    return stream_length(s) && stream_id_compare(s->max_deleted, from) >= 0 &&
+           stream_entry_at(s, 0, &p) && stream_id_compare(s->max_deleted, stream_entry_id(&p)) >= 0;
 }
 
 /* How many entries there ever were up to this id, where that can be told; else -1. */
 static int64_t count_up_to(struct stream *s, struct stream_id id)
 {
-    struct elements_place p;
-    uint64_t length = stream_length(s), gone = s->added - length;
+    struct counted_map_cursor p;
+    uint64_t length = stream_length(s), removed = s->added - length;
     int last = stream_id_compare(id, s->last);
     if (!s->added) return 0;
     if (last == 0 || (!length && last < 0)) return (int64_t)s->added;
     if (last > 0 || !stream_entry_at(s, 0, &p) || has_gap(s, (struct stream_id){0})) return -1;
     int order = stream_id_compare(id, stream_entry_id(&p));
-    return order < 0 ? (int64_t)gone : order == 0 ? (int64_t)gone + 1 : -1;
+    return order < 0 ? (int64_t)removed : order == 0 ? (int64_t)removed + 1 : -1;
 }
 
-void stream_group_reads(struct stream *s, struct stream_group *g, struct stream_id id)
+void stream_group_advance(struct stream *s, struct stream_group *g, struct stream_id id)
 {
-    if (g->read >= 0 && !has_gap(s, id))
-        g->read++;
+    if (g->entries_read >= 0 && !has_gap(s, id))
+        g->entries_read++;
     else if (s->added)
-        g->read = count_up_to(s, id);
+        g->entries_read = count_up_to(s, id);
     g->last = id;
 }
 
 bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *lag)
 {
-    int64_t read = s->added ? g->read : 0;
+    int64_t read = s->added ? g->entries_read : 0;
     if (read < 0 || has_gap(s, g->last)) read = count_up_to(s, g->last);
     *lag = (int64_t)s->added - read;
     return read >= 0;
@@ -456,19 +456,19 @@ bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *l
 struct stream_span stream_consumers(struct stream *s, const struct stream_group *g)
 {
     (void)key_of(s, CONSUMER, g->number);
-    return below(s);
+    return prefix_span(s);
 }
 
-bool stream_consumer_numbered(struct stream *s, uint64_t number, struct stream_consumer *c)
+bool stream_consumer_by_number(struct stream *s, uint64_t number, struct stream_consumer *c)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     (void)key_of(s, NUMBER, number);
     if (!find(s, &p)) return false;
     struct reader r = reader_of(p.value);
     c->number = number;
     c->seen_ms = (int64_t)reader_varint(&r);
     c->active_ms = (int64_t)reader_varint(&r);
-    c->name = bytes_of(r.at, reader_left(&r));
+    c->name = bytes_of(r.at, reader_remaining(&r));
     ASSERT(!r.bad);
     return true;
 }
@@ -483,16 +483,16 @@ bool stream_consumer_at(struct stream *s, uint64_t rank, struct stream_consumer 
 {
     struct reader key;
     struct bytes value;
-    return read_at(s, rank, &key, &value) && stream_consumer_numbered(s, read_number(value), c);
+    return read_at(s, rank, &key, &value) && stream_consumer_by_number(s, read_number(value), c);
 }
 
 bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct bytes name,
                           struct stream_consumer *c)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     *c = (struct stream_consumer){.name = name};
     buf_append_bytes(key_of(s, CONSUMER, g->number), name);
-    if (!find(s, &p) || !stream_consumer_numbered(s, read_number(p.value), c)) return false;
+    if (!find(s, &p) || !stream_consumer_by_number(s, read_number(p.value), c)) return false;
     c->name = name; /* which lives longer than what the map says */
     return true;
 }
@@ -500,8 +500,8 @@ bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct
 void stream_consumer_put(struct stream *s, const struct stream_group *g, struct stream_consumer *c)
 {
     if (!c->number) {
-        events_note(s->c.rows.view, EVENT_CONSUMER, s->c.o.key);
-        c->number = ++s->numbers;
+        notify_record(s->c.rows.view, EVENT_CONSUMER, s->c.o.key);
+        c->number = ++s->last_number;
         buf_append_bytes(key_of(s, CONSUMER, g->number), c->name);
         buf_clear(&s->value);
         buf_varint(&s->value, c->number);
@@ -518,12 +518,12 @@ void stream_consumer_put(struct stream *s, const struct stream_group *g, struct 
 /* The ids that a consumer has pending, as its keys have them, as blobs. */
 static struct buf ids_of(struct stream *s, const struct stream_consumer *c)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct buf ids = {0};
     size_t head = key_of(s, PENDING, c->number)->size;
-    struct stream_span all = below(s);
-    bool more = all.count && elements_at(&s->c.map[2], all.rank, &p);
-    for (; more; more = --all.count && elements_next(&s->c.map[2], &p))
+    struct stream_span all = prefix_span(s);
+    bool more = all.count && counted_map_at(&s->c.map[2], all.rank, &p);
+    for (; more; more = --all.count && counted_map_next(&s->c.map[2], &p))
         buf_blob(&ids, bytes_of(p.key.data + head, p.key.size - head));
     return ids;
 }
@@ -531,8 +531,8 @@ static struct buf ids_of(struct stream *s, const struct stream_consumer *c)
 /* Takes these ids out of what the group has pending; those that lie side by side at once. */
 static void drop_ids(struct stream *s, const struct stream_group *g, struct bytes ids)
 {
-    struct elements *e = &s->c.map[2];
-    struct elements_place p;
+    struct counted_map *e = &s->c.map[2];
+    struct counted_map_cursor p;
     struct reader r = reader_of(ids);
     struct bytes id = reader_blob(&r);
     while (id.size) {
@@ -542,11 +542,11 @@ static void drop_ids(struct stream *s, const struct stream_group *g, struct byte
         bool more = true;
         while (id.size && more && bytes_equal(p.key, buf_bytes(&s->key))) {
             count++;
-            id = reader_left(&r) ? reader_blob(&r) : (struct bytes){0};
+            id = reader_remaining(&r) ? reader_blob(&r) : (struct bytes){0};
             buf_append_bytes(key_of(s, PENDING, g->number), id);
-            more = elements_next(e, &p);
+            more = counted_map_next(e, &p);
         }
-        if (s->c.rows.view->missed || !elements_remove(e, rank, count)) return;
+        if (s->c.rows.view->missed || !counted_map_remove(e, rank, count)) return;
     }
 }
 
@@ -557,7 +557,7 @@ void stream_consumer_drop(struct stream *s, const struct stream_group *g,
     buf_append_bytes(key_of(s, CONSUMER, g->number), c->name);
     drop(s);
     (void)key_of(s, PENDING, c->number);
-    drop_below(s);
+    drop_prefix(s);
     drop_ids(s, g, buf_bytes(&ids));
     (void)key_of(s, NUMBER, c->number);
     drop(s);
@@ -566,14 +566,14 @@ void stream_consumer_drop(struct stream *s, const struct stream_group *g,
 
 /* ---- pending entries ---- */
 
-struct stream_span stream_pending(struct stream *s, uint64_t of, struct stream_id from,
+struct stream_span stream_pending(struct stream *s, uint64_t owner, struct stream_id from,
                                   struct stream_id to)
 {
     struct stream_span span = {0};
     if (stream_id_compare(from, to) > 0) return span;
-    key_pending(s, of, to);
-    struct stream_span last = below(s);
-    key_pending(s, of, from);
+    key_pending(s, owner, to);
+    struct stream_span last = prefix_span(s);
+    key_pending(s, owner, from);
     span.rank = rank_of_key(s);
     if (!s->c.rows.view->missed) span.count = last.rank + last.count - span.rank;
     return span;
@@ -583,18 +583,18 @@ static void read_pending(struct bytes value, struct stream_pending *p)
 {
     struct reader r = reader_of(value);
     p->consumer = reader_varint(&r);
-    p->since_ms = (int64_t)reader_varint(&r);
-    p->times = reader_varint(&r);
+    p->delivered_ms = (int64_t)reader_varint(&r);
+    p->delivery_count = reader_varint(&r);
     ASSERT(!r.bad);
 }
 
-bool stream_pending_walk(struct stream *s, uint64_t rank, struct elements_place *at,
+bool stream_pending_walk(struct stream *s, uint64_t rank, struct counted_map_cursor *at,
                          struct stream_pending *p)
 {
-    struct elements *e = &s->c.map[2];
+    struct counted_map *e = &s->c.map[2];
     bool next = at->key.size && at->rank + 1 == rank;
     *p = (struct stream_pending){0};
-    if (!(next ? elements_next(e, at) : elements_at(e, rank, at))) return false;
+    if (!(next ? counted_map_next(e, at) : counted_map_at(e, rank, at))) return false;
     struct reader key = reader_of(at->key);
     (void)reader_u8(&key);
     p->consumer = get_number(&key);
@@ -606,14 +606,14 @@ bool stream_pending_walk(struct stream *s, uint64_t rank, struct elements_place 
 
 bool stream_pending_at(struct stream *s, uint64_t rank, struct stream_pending *p)
 {
-    struct elements_place at = {0};
+    struct counted_map_cursor at = {0};
     return stream_pending_walk(s, rank, &at, p);
 }
 
 bool stream_pending_find(struct stream *s, const struct stream_group *g, struct stream_id id,
                          struct stream_pending *p)
 {
-    struct elements_place place;
+    struct counted_map_cursor place;
     *p = (struct stream_pending){.id = id};
     key_pending(s, g->number, id);
     if (!find(s, &place)) return false;
@@ -637,8 +637,8 @@ void stream_pending_put(struct stream *s, const struct stream_group *g,
     key_pending(s, g->number, p->id);
     buf_clear(&s->value);
     buf_varint(&s->value, p->consumer);
-    buf_varint(&s->value, (uint64_t)p->since_ms);
-    buf_varint(&s->value, p->times);
+    buf_varint(&s->value, (uint64_t)p->delivered_ms);
+    buf_varint(&s->value, p->delivery_count);
     put(s);
 }
 
@@ -660,47 +660,47 @@ static struct buf *key_producer(struct stream *s, enum kind kind, struct bytes p
     return &s->key;
 }
 
-static bool is_old(const struct stream *s, int64_t since_ms)
+static bool token_is_expired(const struct stream *s, int64_t since_ms)
 {
-    return s->c.rows.view->now_ms - since_ms >= (int64_t)s->once_s * 1000;
+    return s->c.rows.view->now_ms - since_ms >= (int64_t)s->idmp_duration_s * 1000;
 }
 
-bool stream_once_find(struct stream *s, const struct stream_token *t, struct stream_id *id)
+bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct stream_id *id)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     buf_append_bytes(key_producer(s, TOKEN, t->producer), t->token);
     if (!find(s, &p)) return false;
     struct reader r = reader_of(p.value);
     *id = get_id(&r);
-    return !is_old(s, (int64_t)reader_varint(&r));
+    return !token_is_expired(s, (int64_t)reader_varint(&r));
 }
 
 /* Forgets the producer's first token, if it is too old, or there are `most`. */
-static bool forget_token(struct stream *s, struct bytes producer, uint64_t most)
+static bool evict_token(struct stream *s, struct bytes producer, uint64_t max)
 {
     struct reader key;
     struct bytes value;
-    (void)key_producer(s, ONCE, producer);
-    struct stream_span all = below(s);
+    (void)key_producer(s, TOKEN_BY_ID, producer);
+    struct stream_span all = prefix_span(s);
     if (!all.count || !read_at(s, all.rank, &key, &value)) return false;
     struct reader r = reader_of(value);
-    if (!is_old(s, (int64_t)reader_varint(&r)) && all.count < most) return false;
-    buf_append(key_producer(s, TOKEN, producer), r.at, reader_left(&r));
-    if (elements_remove(&s->c.map[2], all.rank, 1)) drop(s);
+    if (!token_is_expired(s, (int64_t)reader_varint(&r)) && all.count < max) return false;
+    buf_append(key_producer(s, TOKEN, producer), r.at, reader_remaining(&r));
+    if (counted_map_remove(&s->c.map[2], all.rank, 1)) drop(s);
     return !s->c.rows.view->missed;
 }
 
-void stream_once_put(struct stream *s, const struct stream_token *t)
+void stream_idmp_put(struct stream *s, const struct stream_token *t)
 {
     uint64_t now_ms = (uint64_t)s->c.rows.view->now_ms;
-    while (forget_token(s, t->producer, s->once_most)) {
+    while (evict_token(s, t->producer, s->idmp_max_size)) {
     }
     buf_append_bytes(key_producer(s, TOKEN, t->producer), t->token);
     buf_clear(&s->value);
     put_id(&s->value, s->last);
     buf_varint(&s->value, now_ms);
     put(s);
-    (void)key_producer(s, ONCE, t->producer);
+    (void)key_producer(s, TOKEN_BY_ID, t->producer);
     put_number(&s->key, s->last.ms);
     put_number(&s->key, s->last.seq);
     buf_clear(&s->value);
@@ -709,12 +709,12 @@ void stream_once_put(struct stream *s, const struct stream_token *t)
     put(s);
 }
 
-void stream_once_clear(struct stream *s)
+void stream_idmp_clear(struct stream *s)
 {
     (void)key_of(s, TOKEN, 0);
-    drop_below(s);
-    (void)key_of(s, ONCE, 0);
-    drop_below(s);
+    drop_prefix(s);
+    (void)key_of(s, TOKEN_BY_ID, 0);
+    drop_prefix(s);
 }
 
 /* ---- deleting ---- */
@@ -741,7 +741,7 @@ static bool is_needed(struct stream *s, struct stream_id id)
     return false;
 }
 
-static void forget(struct stream *s, struct stream_id id)
+static void drop_from_all_groups(struct stream *s, struct stream_id id)
 {
     struct stream_group g;
     struct stream_pending p;
@@ -752,11 +752,11 @@ static void forget(struct stream *s, struct stream_id id)
 
 int stream_erase(struct stream *s, struct stream_id id, enum stream_policy policy)
 {
-    struct elements_place p;
-    if (policy == STREAM_DELREF) forget(s, id);
+    struct counted_map_cursor p;
+    if (policy == STREAM_DELREF) drop_from_all_groups(s, id);
     if (!stream_find(s, id, &p)) return -1;
     if (policy == STREAM_ACKED && is_needed(s, id)) return 2;
     stream_remove(s, p.rank, 1);
-    if (stream_id_compare(id, s->erased) > 0) s->erased = id;
+    if (stream_id_compare(id, s->max_deleted) > 0) s->max_deleted = id;
     return 1;
 }

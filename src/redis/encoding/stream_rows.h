@@ -37,8 +37,8 @@ static inline bool stream_id_is_zero(struct stream_id id)
     return !id.ms && !id.seq;
 }
 /* The next one, or the one before; false, and unchanged: there is none. */
-bool stream_id_up(struct stream_id *id);
-bool stream_id_down(struct stream_id *id);
+bool stream_id_increment(struct stream_id *id);
+bool stream_id_decrement(struct stream_id *id);
 
 /* ms, ms-seq; without seq it is `seq`. False: answered, unless `out` is NULL. */
 bool stream_id_parse(struct bytes text, uint64_t seq, struct stream_id *id, struct reply *out);
@@ -51,13 +51,13 @@ void stream_reply_id(struct stream_id id, struct reply *out);
 
 struct stream {
     struct collection c;
-    bool there;              /* set it, and the stream will be */
+    bool exists;              /* set it, and the stream will be */
     struct stream_id last;   /* the greatest id ever */
-    struct stream_id erased; /* the greatest that was deleted by its name */
+    struct stream_id max_deleted; /* the greatest that was deleted by its name */
     uint64_t added;          /* entries ever */
-    uint64_t numbers;        /* of groups and consumers, so far */
-    uint64_t once_s;         /* for how long a producer's token counts */
-    uint64_t once_most;      /* and how many of its last ones */
+    uint64_t last_number;        /* of groups and consumers, so far */
+    uint64_t idmp_duration_s;         /* for how long a producer's token counts */
+    uint64_t idmp_max_size;      /* and how many of its last ones */
     struct buf key, value;   /* what is being looked up, or put, in map 2 */
 };
 
@@ -75,15 +75,15 @@ struct stream_span { /* entries in a row */
     uint64_t rank, count;
 };
 struct stream_span stream_between(struct stream *s, struct stream_id from, struct stream_id to);
-bool stream_entry_at(struct stream *s, uint64_t rank, struct elements_place *p);
-struct stream_id stream_entry_id(const struct elements_place *p);
-bool stream_find(struct stream *s, struct stream_id id, struct elements_place *p);
+bool stream_entry_at(struct stream *s, uint64_t rank, struct counted_map_cursor *p);
+struct stream_id stream_entry_id(const struct counted_map_cursor *p);
+bool stream_find(struct stream *s, struct stream_id id, struct counted_map_cursor *p);
 void stream_append(struct stream *s, struct stream_id id, struct bytes fields);
 void stream_remove(struct stream *s, uint64_t rank, uint64_t count);
 /* [id, [field, value, ...]] */
-void stream_reply_entry(const struct elements_place *p, struct reply *out);
+void stream_reply_entry(const struct counted_map_cursor *p, struct reply *out);
 /* An array of them, from the last one on if `back`. */
-void stream_reply_span(struct stream *s, struct stream_span span, bool back, struct reply *out);
+void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, struct reply *out);
 
 /* ---- groups, their consumers, and what these have not acknowledged ----
  *
@@ -94,7 +94,7 @@ struct stream_group {
     struct bytes name;
     uint64_t number;
     struct stream_id last; /* delivered to a consumer */
-    int64_t read;          /* entries ever up to that one; -1: nobody knows */
+    int64_t entries_read;          /* entries ever up to that one; -1: nobody knows */
 };
 struct stream_span stream_groups(struct stream *s);
 bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g);
@@ -102,7 +102,7 @@ bool stream_group_find(struct stream *s, struct bytes name, struct stream_group 
 void stream_group_put(struct stream *s, struct stream_group *g);
 void stream_group_drop(struct stream *s, const struct stream_group *g);
 /* One of its consumers gets this entry, which comes after g->last. */
-void stream_group_reads(struct stream *s, struct stream_group *g, struct stream_id id);
+void stream_group_advance(struct stream *s, struct stream_group *g, struct stream_id id);
 /* How many entries it has not got. False: nobody knows, for some were deleted; as in Redis. */
 bool stream_group_lag(struct stream *s, const struct stream_group *g, int64_t *lag);
 
@@ -115,7 +115,7 @@ struct stream_span stream_consumers(struct stream *s, const struct stream_group 
 bool stream_consumer_at(struct stream *s, uint64_t rank, struct stream_consumer *c);
 bool stream_consumer_find(struct stream *s, const struct stream_group *g, struct bytes name,
                           struct stream_consumer *c);
-bool stream_consumer_numbered(struct stream *s, uint64_t number, struct stream_consumer *c);
+bool stream_consumer_by_number(struct stream *s, uint64_t number, struct stream_consumer *c);
 void stream_consumer_put(struct stream *s, const struct stream_group *g, struct stream_consumer *c);
 void stream_consumer_drop(struct stream *s, const struct stream_group *g,
                           const struct stream_consumer *c);
@@ -123,15 +123,15 @@ void stream_consumer_drop(struct stream *s, const struct stream_group *g,
 struct stream_pending {
     struct stream_id id;
     uint64_t consumer; /* its number; 0: none, it is not pending */
-    int64_t since_ms;
-    uint64_t times;
+    int64_t delivered_ms;
+    uint64_t delivery_count;
 };
 /* Of a group or a consumer, by its number. A consumer's have but their ids. */
-struct stream_span stream_pending(struct stream *s, uint64_t of, struct stream_id from,
+struct stream_span stream_pending(struct stream *s, uint64_t owner, struct stream_id from,
                                   struct stream_id to);
 bool stream_pending_at(struct stream *s, uint64_t rank, struct stream_pending *p);
 /* The same for who asks for one after another, without a change between: at: {0} at first. */
-bool stream_pending_walk(struct stream *s, uint64_t rank, struct elements_place *at,
+bool stream_pending_walk(struct stream *s, uint64_t rank, struct counted_map_cursor *at,
                          struct stream_pending *p);
 bool stream_pending_find(struct stream *s, const struct stream_group *g, struct stream_id id,
                          struct stream_pending *p);
@@ -146,10 +146,10 @@ struct stream_token {
     struct bytes producer, token;
 };
 /* The entry that came with it; false: none did, or too long ago. */
-bool stream_once_find(struct stream *s, const struct stream_token *t, struct stream_id *id);
+bool stream_idmp_find(struct stream *s, const struct stream_token *t, struct stream_id *id);
 /* Remembers the stream's last entry by it, and forgets what is too old or too much. */
-void stream_once_put(struct stream *s, const struct stream_token *t);
-void stream_once_clear(struct stream *s);
+void stream_idmp_put(struct stream *s, const struct stream_token *t);
+void stream_idmp_clear(struct stream *s);
 
 /* ---- deleting entries with a look at the groups ---- */
 

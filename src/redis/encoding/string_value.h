@@ -9,42 +9,42 @@
 
 #include "redis/encoding/object.h"
 
-#define CONTENT_PIECE (64u << 10)
+#define STRING_VALUE_CHUNK (64u << 10)
 
 /* o: a string, or OBJECT_NONE, which has no bytes. */
-static inline size_t content_size(const struct object *o)
+static inline size_t string_value_size(const struct object *o)
 {
     return o->objid ? (size_t)o->count : o->string.size;
 }
 
 /* Appends `size` bytes from `from` on, which it has, to `out`. False: the view missed. */
-bool content_read(struct view *v, const struct object *o, size_t from, size_t size,
+bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size,
                   struct buf *out);
 /* All of it, borrowed: from the view as view_get's, or from `room`, which is the caller's. */
-bool content_whole(struct view *v, const struct object *o, struct buf *room, struct bytes *out);
-bool content_equals(struct view *v, const struct object *o, struct bytes other, bool *equal);
+bool string_value_get(struct view *v, const struct object *o, struct buf *scratch, struct bytes *out);
+bool string_value_equals(struct view *v, const struct object *o, struct bytes other, bool *equal);
 /* What DIGEST says of it: XXH3, 64 bits. False: the view missed. */
-bool content_digest(struct view *v, const struct object *o, uint64_t *digest);
+bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest);
 /* As one bulk string. */
-void content_reply(struct view *v, const struct object *o, size_t from, size_t size,
+void string_value_reply(struct view *v, const struct object *o, size_t from, size_t size,
                    struct reply *out);
 
 /* Makes the key a string with these bytes, which are not the view's, whatever it was; expire_ms as
  * in struct object. `was` is what object_get gave. */
-void content_put(struct view *v, const struct object *was, struct bytes bytes, int64_t expire_ms);
+void string_value_put(struct view *v, const struct object *original, struct bytes bytes, int64_t expire_ms);
 /* Writes `bytes`, which are not the view's, at `offset`; what then lies between is zeros, and the
  * expiry stays. `was` is a string or OBJECT_NONE. False: the view missed. */
-bool content_write(struct view *v, const struct object *was, size_t offset, struct bytes bytes);
+bool string_value_write(struct view *v, const struct object *original, size_t offset, struct bytes bytes);
 
 /* ---- ahead ---- */
 
-#define CONTENT_AHEAD_MS 60000 /* that it is kept: longer than any command is tried */
+#define STAGED_STRING_TTL_MS 60000 /* that it is kept: longer than any command is tried */
 
 /* A very long string is written piece by piece before the command that gives it to a key, so that
  * no entry of the log, and no turn, is as large: a prologue that nobody sees. A row says of the
  * pieces that they are nobody's (KEYS_AHEAD); it goes with the command, or, with them, when it
  * expires. */
-struct content_ahead {
+struct staged_string {
     struct bytes bytes; /* the command's argument */
     uint16_t slot;
     uint64_t objid; /* 0: nothing is written yet */
@@ -54,11 +54,11 @@ struct content_ahead {
 };
 
 /* Writes the next `most` bytes, or so. */
-void content_ahead_write(struct view *v, struct content_ahead *a, size_t most);
+void staged_string_write(struct view *v, struct staged_string *a, size_t max);
 /* Around the command, in its view: content_put then finds what is written. Where it has expired
  * meanwhile, or FLUSHALL came, the command writes all by itself. */
-void content_ahead_open(struct view *v, struct content_ahead *a);
-void content_ahead_close(struct view *v);
-void content_ahead_expire(struct view *v, struct bytes row);
+void staged_string_open(struct view *v, struct staged_string *a);
+void staged_string_close(struct view *v);
+void staged_string_expire(struct view *v, struct bytes row);
 
 #endif

@@ -43,12 +43,12 @@ static double score_get(const uint8_t *written)
     return score;
 }
 
-struct zset_entry zset_at(const struct elements_place *p)
+struct zset_entry zset_at(const struct counted_map_cursor *p)
 {
     return (struct zset_entry){score_get(p->key.data), collection_member(p->key)};
 }
 
-struct zset_entry zset_at_hash(const struct elements_place *p)
+struct zset_entry zset_at_hash(const struct counted_map_cursor *p)
 {
     return (struct zset_entry){score_get(p->value.data), collection_member(p->key)};
 }
@@ -64,46 +64,46 @@ int zset_compare(const void *a, const void *b)
 
 struct entry_key {
     struct buf buf;
-    uint8_t room[128];
+    uint8_t stack[128];
 };
 
 static struct bytes key_init(struct entry_key *k, uint64_t order, struct bytes member)
 {
-    size_t size = COLLECTION_ORDER + member.size;
-    k->buf = size <= sizeof k->room ? (struct buf){k->room, 0, sizeof k->room} : (struct buf){0};
+    size_t size = COLLECTION_PREFIX_SIZE + member.size;
+    k->buf = size <= sizeof k->stack ? (struct buf){k->stack, 0, sizeof k->stack} : (struct buf){0};
     be64_put(buf_reserve(&k->buf, size), order);
-    k->buf.size = COLLECTION_ORDER;
+    k->buf.size = COLLECTION_PREFIX_SIZE;
     buf_append_bytes(&k->buf, member);
     return buf_bytes(&k->buf);
 }
 
 static void key_deinit(struct entry_key *k)
 {
-    if (k->buf.data != k->room) buf_deinit(&k->buf);
+    if (k->buf.data != k->stack) buf_deinit(&k->buf);
 }
 
-static bool find(struct elements *e, uint64_t order, struct bytes member, struct elements_place *p)
+static bool find(struct counted_map *e, uint64_t order, struct bytes member, struct counted_map_cursor *p)
 {
     struct entry_key k;
-    bool found = elements_find(e, key_init(&k, order, member), p);
+    bool found = counted_map_find(e, key_init(&k, order, member), p);
     key_deinit(&k);
     return found;
 }
 
-static bool insert(struct elements *e, struct elements_place *p, uint64_t order,
+static bool insert(struct counted_map *e, struct counted_map_cursor *p, uint64_t order,
                    struct bytes member, struct bytes value)
 {
     struct entry_key k;
-    bool ok = elements_insert(e, p, key_init(&k, order, member), value);
+    bool ok = counted_map_insert(e, p, key_init(&k, order, member), value);
     key_deinit(&k);
     return ok;
 }
 
-static bool append(struct elements *e, struct elements_place *p, uint64_t order,
+static bool append(struct counted_map *e, struct counted_map_cursor *p, uint64_t order,
                    struct bytes member, struct bytes value)
 {
     struct entry_key k;
-    bool ok = elements_append(e, p, key_init(&k, order, member), value);
+    bool ok = counted_map_append(e, p, key_init(&k, order, member), value);
     key_deinit(&k);
     return ok;
 }
@@ -112,36 +112,36 @@ static bool append(struct elements *e, struct elements_place *p, uint64_t order,
 
 bool zset_find_plain(struct collection *c, struct bytes member)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     return find(&c->map[0], hash64(member, 0), member, &p);
 }
 
-bool zset_look(struct collection *c, struct bytes member, struct zset_found *f)
+bool zset_lookup(struct collection *c, struct bytes member, struct zset_found *f)
 {
-    struct elements_place *p = &f->place;
+    struct counted_map_cursor *p = &f->cursor;
     if (c->map[1].count) {
-        f->there = find(&c->map[1], hash64(member, 0), member, p);
-        if (f->there) f->score = zset_at_hash(p).score;
-        return f->there;
+        f->exists = find(&c->map[1], hash64(member, 0), member, p);
+        if (f->exists) f->score = zset_at_hash(p).score;
+        return f->exists;
     }
-    f->there = c->map[0].count && elements_at(&c->map[0], 0, p);
-    while (f->there && !bytes_equal(collection_member(p->key), member))
-        f->there = elements_next(&c->map[0], p);
-    if (f->there) f->score = zset_at(p).score;
-    return f->there;
+    f->exists = c->map[0].count && counted_map_at(&c->map[0], 0, p);
+    while (f->exists && !bytes_equal(collection_member(p->key), member))
+        f->exists = counted_map_next(&c->map[0], p);
+    if (f->exists) f->score = zset_at(p).score;
+    return f->exists;
 }
 
 bool zset_find(struct collection *c, struct bytes member, double *score)
 {
     struct zset_found f;
-    if (!zset_look(c, member, &f)) return false;
+    if (!zset_lookup(c, member, &f)) return false;
     *score = f.score;
     return true;
 }
 
 bool zset_rank(struct collection *c, const struct zset_entry *entry, uint64_t *rank)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     bool found = find(&c->map[0], zset_order(entry->score), entry->member, &p);
     *rank = p.rank;
     return found;
@@ -164,8 +164,8 @@ static int by_hash(const void *a, const void *b)
 /* Puts all members into the empty map[1]: in its order, so that its runs are full. */
 static bool index_fill(struct collection *c, const struct zset_entry *entries, size_t count)
 {
-    struct elements *e = &c->map[1];
-    struct elements_place p;
+    struct counted_map *e = &c->map[1];
+    struct counted_map_cursor p;
     uint8_t score[8];
     bool ok = true;
     if (!view_sorts(e->rows->view, count)) return false;
@@ -174,7 +174,7 @@ static bool index_fill(struct collection *c, const struct zset_entry *entries, s
     for (size_t i = 0; i < count; i++)
         all[i] = (struct hashed){hash64(entries[i].member, 0), &entries[i]};
     qsort(all, count, sizeof *all, by_hash);
-    (void)elements_at(e, e->count, &p);
+    (void)counted_map_at(e, e->count, &p);
     for (size_t i = 0; i < count && ok; i++) {
         be64_put(score, zset_order(all[i].entry->score));
         ok = append(e, &p, all[i].hash, all[i].entry->member, bytes_of(score, sizeof score));
@@ -184,13 +184,13 @@ static bool index_fill(struct collection *c, const struct zset_entry *entries, s
 }
 
 /* All entries of map[0], which a change of the other map leaves where they are. */
-static bool index_make(struct collection *c)
+static bool index_build(struct collection *c)
 {
-    struct elements *e = &c->map[0];
-    struct elements_place p;
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
     struct zset_entry *entries = mem_alloc(e->count * sizeof *entries);
     size_t n = 0;
-    for (bool more = elements_at(e, 0, &p); more; more = elements_next(e, &p))
+    for (bool more = counted_map_at(e, 0, &p); more; more = counted_map_next(e, &p))
         entries[n++] = zset_at(&p);
     bool ok = !e->rows->view->missed && index_fill(c, entries, n);
     mem_free(entries);
@@ -198,37 +198,37 @@ static bool index_make(struct collection *c)
 }
 
 /* Z2, after map[0] has changed. */
-static bool settle(struct collection *c)
+static bool index_maintain(struct collection *c)
 {
-    struct elements *all = &c->map[0], *index = &c->map[1];
-    if (all->depth && !index->count) return index_make(c);
-    if (!all->depth && all->root.size <= ZSET_SHORT) return elements_remove(index, 0, index->count);
+    struct counted_map *all = &c->map[0], *index = &c->map[1];
+    if (all->depth && !index->count) return index_build(c);
+    if (!all->depth && all->root.size <= ZSET_UNINDEXED_BYTES) return counted_map_remove(index, 0, index->count);
     return true;
 }
 
 /* f: what zset_look said of the member. */
 static bool index_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f)
 {
-    struct elements *e = &c->map[1];
+    struct counted_map *e = &c->map[1];
     uint8_t written[8];
     be64_put(written, zset_order(entry->score));
     struct bytes score = bytes_of(written, sizeof written);
-    if (f->there) return elements_replace(e, &f->place, score);
-    return insert(e, &f->place, hash64(entry->member, 0), entry->member, score);
+    if (f->exists) return counted_map_replace(e, &f->cursor, score);
+    return insert(e, &f->cursor, hash64(entry->member, 0), entry->member, score);
 }
 
 static bool index_remove(struct collection *c, struct bytes member)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     return find(&c->map[1], hash64(member, 0), member, &p) &&
-           elements_remove(&c->map[1], p.rank, 1);
+           counted_map_remove(&c->map[1], p.rank, 1);
 }
 
 /* ---- changing ---- */
 
 static bool order_add(struct collection *c, const struct zset_entry *entry)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint64_t order = zset_order(entry->score);
     return !find(&c->map[0], order, entry->member, &p) &&
            insert(&c->map[0], &p, order, entry->member, (struct bytes){0});
@@ -237,44 +237,44 @@ static bool order_add(struct collection *c, const struct zset_entry *entry)
 static bool order_remove(struct collection *c, const struct zset_entry *entry)
 {
     uint64_t rank;
-    return zset_rank(c, entry, &rank) && elements_remove(&c->map[0], rank, 1);
+    return zset_rank(c, entry, &rank) && counted_map_remove(&c->map[0], rank, 1);
 }
 
 bool zset_put(struct collection *c, const struct zset_entry *entry, struct zset_found *f)
 {
     if (c->map[1].count && !index_put(c, entry, f)) return false;
-    if (f->there && !order_remove(c, &(struct zset_entry){f->score, entry->member})) return false;
-    return order_add(c, entry) && settle(c);
+    if (f->exists && !order_remove(c, &(struct zset_entry){f->score, entry->member})) return false;
+    return order_add(c, entry) && index_maintain(c);
 }
 
 bool zset_remove(struct collection *c, const struct zset_entry *entry)
 {
     if (c->map[1].count && !index_remove(c, entry->member)) return false;
-    return order_remove(c, entry) && settle(c);
+    return order_remove(c, entry) && index_maintain(c);
 }
 
 /* All but these: what stays is written anew, and all that was there goes at once. It must be the
  * first change of the collection. */
 static bool remove_most(struct collection *c, uint64_t from, uint64_t count)
 {
-    struct elements *e = &c->map[0];
-    struct elements_place p;
-    ASSERT(!c->rows.changed.count && !e->own.data);
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
+    ASSERT(!c->rows.changed.count && !e->copy.data);
     if (!view_allocates(e->rows->view, (e->count - count) * sizeof(struct zset_entry)))
         return false;
     struct zset_entry *entries = mem_alloc((e->count - count + 1) * sizeof *entries);
     size_t n = 0;
-    bool more = elements_at(e, from ? 0 : count, &p);
+    bool more = counted_map_at(e, from ? 0 : count, &p);
     while (more) {
         entries[n++] = zset_at(&p);
-        more = p.rank + 1 == from ? elements_at(e, from + count, &p) : elements_next(e, &p);
+        more = p.rank + 1 == from ? counted_map_at(e, from + count, &p) : counted_map_next(e, &p);
     }
     bool ok = !e->rows->view->missed;
     if (ok) {
         for (unsigned i = 0; i < COLLECTION_MAPS; i++)
-            c->map[i] = (struct elements){.rows = &c->rows};
-        c->rows.objid = c->rows.last = 0;
-        events_note(c->rows.view, EVENT_WROTE, c->o.key);
+            c->map[i] = (struct counted_map){.rows = &c->rows};
+        c->rows.objid = c->rows.last_id = 0;
+        notify_record(c->rows.view, EVENT_WROTE, c->o.key);
         c->replaces = true;
         ok = zset_fill(c, entries, n);
     }
@@ -284,29 +284,29 @@ static bool remove_most(struct collection *c, uint64_t from, uint64_t count)
 
 bool zset_remove_ranks(struct collection *c, uint64_t from, uint64_t count)
 {
-    struct elements *e = &c->map[0];
-    struct elements_place p;
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
     struct buf members = {0};
     if (!count) return true;
     if (e->rows->view->missed) return false;
-    zset_expect(c, count);
+    zset_prefetch_hint(c, count);
     if (count > e->count / 2) return remove_most(c, from, count);
-    bool more = c->map[1].count && !MUTANT(MUTANT_ZSET_INDEX) && elements_at(e, from, &p);
-    for (uint64_t n = count; more && n; more = elements_next(e, &p), n--)
+    bool more = c->map[1].count && !MUTANT(MUTANT_ZSET_INDEX) && counted_map_at(e, from, &p);
+    for (uint64_t n = count; more && n; more = counted_map_next(e, &p), n--)
         if (view_allocates(e->rows->view, p.key.size)) buf_blob(&members, collection_member(p.key));
     struct reader r = reader_of(buf_bytes(&members));
-    bool ok = !e->rows->view->missed && elements_remove(e, from, count);
-    while (ok && reader_left(&r)) ok = index_remove(c, reader_blob(&r));
+    bool ok = !e->rows->view->missed && counted_map_remove(e, from, count);
+    while (ok && reader_remaining(&r)) ok = index_remove(c, reader_blob(&r));
     buf_deinit(&members);
-    return ok && settle(c);
+    return ok && index_maintain(c);
 }
 
 bool zset_fill(struct collection *c, const struct zset_entry *entries, size_t count)
 {
-    struct elements *e = &c->map[0];
-    struct elements_place p;
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
     ASSERT(!e->count);
-    (void)elements_at(e, 0, &p);
+    (void)counted_map_at(e, 0, &p);
     for (size_t i = 0; i < count; i++)
         if (!append(e, &p, zset_order(entries[i].score), entries[i].member, (struct bytes){0}))
             return false;
@@ -325,15 +325,15 @@ bool zset_store(struct view *v, const struct object *o, const struct zset_entry 
 
 /* ---- looking over ---- */
 
-bool zset_sound(struct collection *c)
+bool zset_is_valid(struct collection *c)
 {
-    struct elements *e = &c->map[0], *index = &c->map[1];
-    struct elements_place p;
+    struct counted_map *e = &c->map[0], *index = &c->map[1];
+    struct counted_map_cursor p;
     double score;
     if (index->count && index->count != e->count) return false; /* Z1 */
-    if (e->depth ? !index->count : e->root.size <= ZSET_SHORT && index->count)
+    if (e->depth ? !index->count : e->root.size <= ZSET_UNINDEXED_BYTES && index->count)
         return false; /* Z2 */
-    for (bool more = e->count && elements_at(e, 0, &p); more; more = elements_next(e, &p)) {
+    for (bool more = e->count && counted_map_at(e, 0, &p); more; more = counted_map_next(e, &p)) {
         struct zset_entry x = zset_at(&p);
         if (!zset_find(c, x.member, &score) || score != x.score) return false;
     }

@@ -16,7 +16,7 @@
 
 #include "redis/encoding/collection.h"
 
-#define ZSET_SHORT (ELEMENTS_RUN / 2)
+#define ZSET_UNINDEXED_BYTES (COUNTED_MAP_LEAF_BYTES / 2)
 
 struct zset_entry {
     double score;
@@ -39,24 +39,24 @@ static inline bool zset_get(struct view *v, struct bytes key, struct collection 
 bool zset_find(struct collection *c, struct bytes member, double *score);
 /* The same, for who may put it then. */
 struct zset_found {
-    bool there;
+    bool exists;
     double score;
-    struct elements_place place; /* its own, or where it belongs, by its hash */
+    struct counted_map_cursor cursor; /* its own, or where it belongs, by its hash */
 };
-bool zset_look(struct collection *c, struct bytes member, struct zset_found *f);
+bool zset_lookup(struct collection *c, struct bytes member, struct zset_found *f);
 /* Where the member with this score stands. */
 bool zset_rank(struct collection *c, const struct zset_entry *entry, uint64_t *rank);
 /* The entry at a place in map[0], and in map[1]; borrowed as that is. */
-struct zset_entry zset_at(const struct elements_place *p);
-struct zset_entry zset_at_hash(const struct elements_place *p);
+struct zset_entry zset_at(const struct counted_map_cursor *p);
+struct zset_entry zset_at_hash(const struct counted_map_cursor *p);
 /* The same of a set's member (redis/types/sets.c), which is in map[0] too, by its hash. */
 bool zset_find_plain(struct collection *c, struct bytes member);
 
 /* So many of its members are about to be read: rows that are not in
  * memory are fetched together then, where that is worth it. */
-static inline void zset_expect(struct collection *c, uint64_t count)
+static inline void zset_prefetch_hint(struct collection *c, uint64_t count)
 {
-    c->rows.whole = count >= c->map[0].count / 256;
+    c->rows.prefetch_all = count >= c->map[0].count / 256;
 }
 
 /* ---- changing: members given are not the set's own. False: the view missed ---- */
@@ -77,7 +77,7 @@ bool zset_store(struct view *v, const struct object *o, const struct zset_entry 
 int zset_compare(const void *a, const void *b);
 
 /* Z1, Z2, and that both maps say the same. For tests: reads all. */
-bool zset_sound(struct collection *c);
+bool zset_is_valid(struct collection *c);
 
 /* ---- answering ---- */
 

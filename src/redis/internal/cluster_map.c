@@ -31,9 +31,9 @@ static bool text_arg(struct bytes from, char *to, size_t size)
 static void map_boot(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct ring_row row;
-    enum row_found found = row_get(v, RING_ROW_SETTINGS, 0, &row);
+    enum row_found found = map_get_row(v, RING_ROW_SETTINGS, 0, &row);
     if (found == ROW_MISS) return;
-    struct change c = {.v = v, .out = out};
+    struct map_change c = {.v = v, .out = out};
     for (uint32_t i = 3; i < a->count; i++) {
         if (!ring_row_decode(a->v[i], &row)) {
             reply_error(out, ERR_BAD_ROW);
@@ -42,53 +42,53 @@ static void map_boot(struct view *v, const struct cmd_args *a, struct reply *out
         if (row.type == RING_ROW_SETTINGS) c.settings = row.settings;
     }
     for (uint32_t i = 3; i < a->count && found == ROW_ABSENT; i++)
-        if (ring_row_decode(a->v[i], &row) && row.type != RING_ROW_SETTINGS) row_put(&c, &row);
-    change_end(&c);
+        if (ring_row_decode(a->v[i], &row) && row.type != RING_ROW_SETTINGS) map_put_row(&c, &row);
+    map_change_end(&c);
     reply_ok(out);
 }
 
-struct joiner {
-    const struct ring_node *wanted;
-    struct ring_node same, rival; /* of that disk; at that address, with another disk */
+struct join_search {
+    const struct ring_node *joining;
+    struct ring_node same_disk, same_address; /* of that disk; at that address, with another disk */
 };
 
-static void join_look(void *ctx, const struct ring_node *n)
+static void join_visit(void *ctx, const struct ring_node *n)
 {
-    struct joiner *j = ctx;
-    bool claimed = n->disk || strcmp(n->peer, j->wanted->peer) != 0;
-    if ((n->disk == j->wanted->disk && !MUTANT(MUTANT_DISK_TWO_IDS)) || !claimed)
-        j->same = *n;
-    else if (n->state != RING_NODE_REMOVED && strcmp(n->peer, j->wanted->peer) == 0)
-        j->rival = *n;
+    struct join_search *j = ctx;
+    bool claimed = n->disk || strcmp(n->peer, j->joining->peer) != 0;
+    if ((n->disk == j->joining->disk && !MUTANT(MUTANT_DISK_TWO_IDS)) || !claimed)
+        j->same_disk = *n;
+    else if (n->state != RING_NODE_REMOVED && strcmp(n->peer, j->joining->peer) == 0)
+        j->same_address = *n;
 }
 
-static void join_rows(struct change *c, struct joiner *j, struct ring_node *n)
+static void join_rows(struct map_change *c, struct join_search *j, struct ring_node *n)
 {
-    if (j->same.id) {
-        n->id = j->same.id;
-        n->state = j->same.state;
-        n->drained = j->same.drained;
-        n->witness = j->same.witness;
-        n->since_ms = j->same.since_ms;
+    if (j->same_disk.id) {
+        n->id = j->same_disk.id;
+        n->state = j->same_disk.state;
+        n->drained = j->same_disk.drained;
+        n->witness = j->same_disk.witness;
+        n->since_ms = j->same_disk.since_ms;
         /* The first word on it counts; after that it is the operator's (NODE CAPACITY). */
-        if (j->same.client[0]) n->capacity = j->same.capacity;
+        if (j->same_disk.client[0]) n->capacity = j->same_disk.capacity;
     } else {
         n->id = c->settings.next_node++;
         n->state = RING_NODE_JOINING;
         n->since_ms = c->v->now_ms;
     }
-    bool again = j->same.id && j->rival.state == RING_NODE_GONE && !strcmp(j->same.peer, n->peer);
-    if (j->same.id && j->rival.id &&
+    bool again = j->same_disk.id && j->same_address.state == RING_NODE_DEAD && !strcmp(j->same_disk.peer, n->peer);
+    if (j->same_disk.id && j->same_address.id &&
         !again) { /* one of the two has moved; the other says where it is now */
-        j->rival.peer[0] = 0;
-        node_put(c, &j->rival);
-    } else if (j->rival.id && j->rival.state != RING_NODE_GONE) { /* its disk is lost */
-        j->rival.drained = j->rival.state == RING_NODE_DRAINING || j->rival.drained;
-        j->rival.state = RING_NODE_GONE;
-        j->rival.since_ms = c->v->now_ms;
-        node_put(c, &j->rival);
+        j->same_address.peer[0] = 0;
+        map_put_node(c, &j->same_address);
+    } else if (j->same_address.id && j->same_address.state != RING_NODE_DEAD) { /* its disk is lost */
+        j->same_address.drained = j->same_address.state == RING_NODE_DRAINING || j->same_address.drained;
+        j->same_address.state = RING_NODE_DEAD;
+        j->same_address.since_ms = c->v->now_ms;
+        map_put_node(c, &j->same_address);
     }
-    node_put(c, n);
+    map_put_node(c, n);
 }
 
 /* MAP JOIN disk capacity peer client http zone [witness]: the id of the node with this data
@@ -96,10 +96,10 @@ static void join_rows(struct change *c, struct joiner *j, struct ring_node *n)
  * node's, rebuilt: the old one is given up, for its disk can never come back under that address. */
 static void map_join(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_node n = {0};
     int64_t disk, capacity;
-    if (!change_begin(&c, v, out)) return;
+    if (!map_change_begin(&c, v, out)) return;
     n.witness = a->count == 10 && arg_is(a, 9, "witness");
     if (a->count != 9u + n.witness || !bytes_to_i64(a->v[3], &disk) ||
         !bytes_to_i64(a->v[4], &capacity) || capacity < 1 || capacity > 1000000 ||
@@ -112,21 +112,21 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
     }
     n.disk = (uint64_t)disk;
     n.capacity = (uint32_t)capacity;
-    struct joiner j = {.wanted = &n};
-    if (!rows_walk(v, &(struct walk){.node = join_look, .ctx = &j})) return;
-    if (j.same.state == RING_NODE_REMOVED)
+    struct join_search j = {.joining = &n};
+    if (!map_visit(v, &(struct map_visitor){.node = join_visit, .ctx = &j})) return;
+    if (j.same_disk.state == RING_NODE_REMOVED)
         reply_errorf(out,
                      "REMOVED node %u was removed from this cluster; use an empty data directory "
                      "to join anew",
-                     j.same.id);
-    else if (!j.same.id && j.rival.id && ring_node_lives(&j.rival))
+                     j.same_disk.id);
+    else if (!j.same_disk.id && j.same_address.id && ring_node_is_live(&j.same_address))
         reply_errorf(out, "INUSE node %u is alive at %s; give the new node an address of its own",
-                     j.rival.id, n.peer);
-    else if (!j.same.id && c.settings.next_node > RING_NODES_MAX)
+                     j.same_address.id, n.peer);
+    else if (!j.same_disk.id && c.settings.next_node > RING_NODES_MAX)
         reply_errorf(out, "FULL this cluster has given out all of its %d node ids", RING_NODES_MAX);
     else {
         join_rows(&c, &j, &n);
-        change_end(&c);
+        map_change_end(&c);
         reply_i64(out, n.id);
     }
 }
@@ -135,26 +135,26 @@ static void map_join(struct view *v, const struct cmd_args *a, struct reply *out
  * only each other's peer addresses). MAP STATE id state: the driver's word on who lives. */
 static void map_state(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_node n;
     int64_t id, state;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &state) ||
-        !node_of(&c, id, &n))
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &state) ||
+        !map_get_node(&c, id, &n))
         return;
-    if (state < RING_NODE_JOINING || state > RING_NODE_GONE || n.state == RING_NODE_REMOVED) {
+    if (state < RING_NODE_JOINING || state > RING_NODE_DEAD || n.state == RING_NODE_REMOVED) {
         reply_error(out, ERR_SYNTAX);
         return;
     }
     if (n.state != state) {
-        bool away = state == RING_NODE_DOWN || state == RING_NODE_GONE;
-        if (away)
+        bool unreachable = state == RING_NODE_DOWN || state == RING_NODE_DEAD;
+        if (unreachable)
             n.drained |= n.state == RING_NODE_DRAINING;
         else if (n.drained && state == RING_NODE_SERVING)
             state = RING_NODE_DRAINING, n.drained = false;
         n.state = (uint8_t)state;
         n.since_ms = v->now_ms;
-        node_put(&c, &n);
-        change_end(&c);
+        map_put_node(&c, &n);
+        map_change_end(&c);
     }
     reply_ok(out);
 }
@@ -162,26 +162,26 @@ static void map_state(struct view *v, const struct cmd_args *a, struct reply *ou
 /* MAP REPORT row: a leader says what its group's configuration is. */
 static void map_report(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_row row;
     struct ring_group g;
-    if (!change_begin(&c, v, out)) return;
+    if (!map_change_begin(&c, v, out)) return;
     if (a->count != 4 || !ring_row_decode(a->v[3], &row) || row.type != RING_ROW_GROUP) {
         reply_error(out, ERR_BAD_ROW);
         return;
     }
-    if (!group_of(&c, row.group.id, &g)) return;
+    if (!map_get_group(&c, row.group.id, &g)) return;
     bool newer = row.group.config_position > g.config_position;
     if (newer) {
         g.config = row.group.config;
         g.config_position = row.group.config_position;
-        if (!merge_hold_members(&c, &g)) return;
+        if (!merge_keep_colocated(&c, &g)) return;
     }
-    bool reached = g.target_count && ring_group_reached(&g, &g.config);
+    bool reached = g.target_count && ring_group_target_reached(&g, &g.config);
     if (reached) g.target_count = 0;
     if (newer || reached) {
-        group_put(&c, &g);
-        change_end(&c);
+        map_put_group(&c, &g);
+        map_change_end(&c);
     }
     reply_ok(out);
 }
@@ -189,16 +189,16 @@ static void map_report(struct view *v, const struct cmd_args *a, struct reply *o
 /* MAP BORN parent at: the parent made its upper half a group. Its members are the parent's until
  * its own leader reports: by then it may have others, and who is not in a reported configuration
  * lets go of its replica. */
-static void map_born(struct view *v, const struct cmd_args *a, struct reply *out)
+static void map_split_done(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_group g, child;
     int64_t id, at;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &at) ||
-        !group_of(&c, id, &g))
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &at) ||
+        !map_get_group(&c, id, &g))
         return;
     if (g.split_id && g.split_at == at) {
-        if (!group_of(&c, g.split_id, &child)) return;
+        if (!map_get_group(&c, g.split_id, &child)) return;
         child.slot_lo = (uint16_t)at;
         child.slot_hi = g.slot_hi;
         child.state = RING_GROUP_SERVING;
@@ -206,9 +206,9 @@ static void map_born(struct view *v, const struct cmd_args *a, struct reply *out
         g.slot_hi = (uint16_t)at;
         g.split_id = 0;
         g.split_at = 0;
-        group_put(&c, &g);
-        group_put(&c, &child);
-        change_end(&c);
+        map_put_group(&c, &g);
+        map_put_group(&c, &child);
+        map_change_end(&c);
     }
     reply_ok(out);
 }
@@ -216,18 +216,18 @@ static void map_born(struct view *v, const struct cmd_args *a, struct reply *out
 /* MAP TARGET group node...: the nodes that are to hold the group's voters. */
 static void map_target(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_group g;
     struct ring_node n;
     int64_t id, node;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !group_of(&c, id, &g)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g)) return;
     if (a->count < 5 || a->count > 4 + PAXOS_MEMBERS_MAX) {
         reply_error(out, ERR_SYNTAX);
         return;
     }
     g.target_count = 0;
     for (uint32_t i = 4; i < a->count; i++) {
-        if (!arg_i64(&c, a, i, &node) || !node_of(&c, node, &n)) return;
+        if (!arg_i64(&c, a, i, &node) || !map_get_node(&c, node, &n)) return;
         if (ring_group_is_target(&g, (uint16_t)node)) {
             reply_errorf(out, "ERR node %lld is named twice; a group has one replica a node",
                          (long long)node);
@@ -235,18 +235,18 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
         }
         g.target[g.target_count++] = (uint16_t)node;
     }
-    group_put(&c, &g); /* reached or not is for the leader to say: it knows its members */
-    change_end(&c);
+    map_put_group(&c, &g); /* reached or not is for the leader to say: it knows its members */
+    map_change_end(&c);
     reply_ok(out);
 }
 
 static void map_leader(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_group g;
     int64_t id, node;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &node) ||
-        !group_of(&c, id, &g))
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &node) ||
+        !map_get_group(&c, id, &g))
         return;
     int at =
         node > 0 && node <= RING_NODES_MAX ? paxos_config_member(&g.config, (uint16_t)node) : -1;
@@ -257,8 +257,8 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
     }
     if (g.leader != node) {
         g.leader = (uint16_t)node;
-        group_put(&c, &g);
-        change_end(&c);
+        map_put_group(&c, &g);
+        map_change_end(&c);
     }
     reply_ok(out);
 }
@@ -268,27 +268,27 @@ static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *ou
 /* EVENTS letters */
 static void map_events(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
-    if (!change_begin(&c, v, out)) return;
-    if (a->count != 4 || !c.settings.level || !events_parse(a->v[3], &c.settings.events))
+    struct map_change c;
+    if (!map_change_begin(&c, v, out)) return;
+    if (a->count != 4 || !c.settings.cluster_version || !notify_parse_flags(a->v[3], &c.settings.events))
         return reply_error(out, ERR_SYNTAX);
     c.settings.epoch++;
     c.changed = true;
-    change_decree(&c);
+    map_change_end_with_epoch(&c);
     reply_ok(out);
 }
 
 /* LEVEL n: all nodes can work at it. */
-static void map_level(struct view *v, const struct cmd_args *a, struct reply *out)
+static void map_cluster_version(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
-    int64_t level;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &level)) return;
-    if (level > c.settings.level && level <= RING_LEVEL) {
-        c.settings.level = (uint8_t)level;
+    struct map_change c;
+    int64_t version;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &version)) return;
+    if (version > c.settings.cluster_version && version <= CLUSTER_VERSION) {
+        c.settings.cluster_version = (uint8_t)version;
         c.settings.epoch++;
         c.changed = true;
-        change_end(&c);
+        map_change_end(&c);
     }
     reply_ok(out);
 }
@@ -299,10 +299,10 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
     } part[] = {{"boot", map_boot},     {"join", map_join},     {"state", map_state},
-                {"report", map_report}, {"target", map_target}, {"born", map_born},
+                {"report", map_report}, {"target", map_target}, {"born", map_split_done},
                 {"leader", map_leader}, {"split", cmd_group},   {"merge", map_merge},
                 {"sealed", map_sealed}, {"open", map_open},     {"merged", map_merged},
-                {"level", map_level},   {"events", map_events}, {"users", map_users}};
+                {"level", map_cluster_version},   {"events", map_events}, {"users", map_users}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);
@@ -316,7 +316,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
 /* What a node's leaving would mean. */
 struct leaving {
     uint16_t node;
-    uint32_t holds;      /* groups with a replica on it */
+    uint32_t replica_count;      /* groups with a replica on it */
     uint32_t serving;    /* other nodes that take data */
     bool witness;        /* another one takes witnesses */
     uint32_t moving;     /* groups whose members are changing: their last report may be old */
@@ -331,7 +331,7 @@ static void leaving_node(void *ctx, const struct ring_node *n)
     if (n->id == l->node) return;
     l->serving += n->state == RING_NODE_SERVING && !n->witness;
     l->witness |= n->state == RING_NODE_SERVING && n->witness;
-    if (ring_node_lives(n)) l->alive |= 1ull << n->id;
+    if (ring_node_is_live(n)) l->alive |= 1ull << n->id;
 }
 
 static void leaving_group(void *ctx, const struct ring_group *g)
@@ -340,7 +340,7 @@ static void leaving_group(void *ctx, const struct ring_group *g)
     uint32_t voters = 0, alive = 0;
     l->moving += g->target_count > 0;
     if (paxos_config_member(&g->config, l->node) < 0) return;
-    l->holds++;
+    l->replica_count++;
     for (int i = 0; i < g->config.count; i++) {
         if (g->config.member[i].role == PAXOS_LEARNER) continue;
         voters++;
@@ -351,21 +351,21 @@ static void leaving_group(void *ctx, const struct ring_group *g)
     l->endangered = g->id;
 }
 
-static bool leaving_look(struct change *c, struct leaving *l)
+static bool leaving_compute(struct map_change *c, struct leaving *l)
 {
     /* Nodes first: their rows come behind the groups' ('g' < 'n'). */
-    return rows_walk(c->v, &(struct walk){.node = leaving_node, .ctx = l}) &&
-           rows_walk(c->v, &(struct walk){.group = leaving_group, .ctx = l});
+    return map_visit(c->v, &(struct map_visitor){.node = leaving_node, .ctx = l}) &&
+           map_visit(c->v, &(struct map_visitor){.group = leaving_group, .ctx = l});
 }
 
-static bool leaving_refused(struct change *c, const struct leaving *l, const char *what)
+static bool leaving_refused(struct map_change *c, const struct leaving *l, const char *operation)
 {
     bool tie = l->witness && l->serving >= 2 && l->serving % 2 == 0; /* placement.h, R8 */
-    if (l->holds && l->serving + tie < c->settings.replicas) {
+    if (l->replica_count && l->serving + tie < c->settings.replicas) {
         reply_errorf(c->out,
                      "REFUSED %s node %u would leave %u nodes for groups of %u replicas; let "
                      "another node join first%s",
-                     what, l->node, l->serving, c->settings.replicas,
+                     operation, l->node, l->serving, c->settings.replicas,
                      l->serving ? ", or have fewer: `synod set replicas N`" : "");
         return true;
     }
@@ -374,23 +374,23 @@ static bool leaving_refused(struct change *c, const struct leaving *l, const cha
                      "REFUSED %s node %u: group %u would have no majority left alive; bring the "
                      "nodes that are down "
                      "back first",
-                     what, l->node, l->endangered);
+                     operation, l->node, l->endangered);
         return true;
     }
     return false;
 }
 
-static void node_set_state(struct change *c, struct ring_node *n, uint8_t state)
+static void node_set_state(struct map_change *c, struct ring_node *n, uint8_t state)
 {
     n->state = state;
     n->drained = false;
     n->since_ms = c->v->now_ms;
-    node_put(c, n);
-    change_end(c);
+    map_put_node(c, n);
+    map_change_end(c);
     reply_ok(c->out);
 }
 
-static void node_drain(struct change *c, struct ring_node *n)
+static void node_drain(struct map_change *c, struct ring_node *n)
 {
     struct leaving l = {.node = n->id};
     if (n->state == RING_NODE_DRAINING) {
@@ -404,26 +404,26 @@ static void node_drain(struct change *c, struct ring_node *n)
             n->id, ring_node_state_name(n->state), n->id);
         return;
     }
-    if (!leaving_look(c, &l) || leaving_refused(c, &l, "draining")) return;
+    if (!leaving_compute(c, &l) || leaving_refused(c, &l, "draining")) return;
     node_set_state(c, n, RING_NODE_DRAINING);
 }
 
-static void node_remove(struct change *c, struct ring_node *n)
+static void node_remove(struct map_change *c, struct ring_node *n)
 {
     struct leaving l = {.node = n->id};
     if (n->state == RING_NODE_REMOVED) {
         reply_ok(c->out);
         return;
     }
-    if (!leaving_look(c, &l)) return;
-    if (l.holds == 0 && l.moving) {
+    if (!leaving_compute(c, &l)) return;
+    if (l.replica_count == 0 && l.moving) {
         reply_errorf(c->out,
                      "TRYAGAIN %u groups are being moved, perhaps to node %u; remove it when they "
                      "have settled",
                      l.moving, n->id);
         return;
     }
-    if (l.holds == 0) {
+    if (l.replica_count == 0) {
         node_set_state(c, n, RING_NODE_REMOVED);
         return;
     }
@@ -431,36 +431,36 @@ static void node_remove(struct change *c, struct ring_node *n)
         reply_errorf(c->out,
                      "TRYAGAIN node %u still holds %u replicas, which are on their way to other "
                      "nodes; remove it when it is empty",
-                     n->id, l.holds);
+                     n->id, l.replica_count);
         return;
     }
-    if (ring_node_lives(n)) {
+    if (ring_node_is_live(n)) {
         reply_errorf(c->out,
                      "REFUSED node %u still holds %u replicas; `synod node drain %u` first, and "
                      "wait until it is empty",
-                     n->id, l.holds, n->id);
+                     n->id, l.replica_count, n->id);
         return;
     }
     if (leaving_refused(c, &l, "giving up")) return;
-    if (n->state != RING_NODE_GONE) {
-        n->state = RING_NODE_GONE;
+    if (n->state != RING_NODE_DEAD) {
+        n->state = RING_NODE_DEAD;
         n->since_ms = c->v->now_ms;
-        node_put(c, n);
-        change_end(c);
+        map_put_node(c, n);
+        map_change_end(c);
     }
     reply_errorf(c->out,
                  "TRYAGAIN node %u is given up; its %u replicas are being rebuilt elsewhere, "
                  "remove it when none is left",
-                 n->id, l.holds);
+                 n->id, l.replica_count);
 }
 
 /* SYNOD NODE DRAIN|UNDRAIN|REMOVE id, SYNOD NODE CAPACITY id n */
 static void cmd_node(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_node n;
     int64_t id, capacity;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !node_of(&c, id, &n)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_node(&c, id, &n)) return;
     if (arg_is(a, 2, "drain") && a->count == 4) {
         node_drain(&c, &n);
     } else if (arg_is(a, 2, "remove") && a->count == 4) {
@@ -478,8 +478,8 @@ static void cmd_node(struct view *v, const struct cmd_args *a, struct reply *out
             return;
         }
         n.capacity = (uint32_t)capacity;
-        node_put(&c, &n);
-        change_end(&c);
+        map_put_node(&c, &n);
+        map_change_end(&c);
         reply_ok(out);
     } else {
         reply_error(out,
@@ -489,12 +489,12 @@ static void cmd_node(struct view *v, const struct cmd_args *a, struct reply *out
 
 /* ---- the operator's part: groups ---- */
 
-static void group_move(struct change *c, struct ring_group *g, const struct cmd_args *a)
+static void group_move(struct map_change *c, struct ring_group *g, const struct cmd_args *a)
 {
     struct ring_node n, old;
     int64_t from, to;
-    if (!arg_i64(c, a, 4, &from) || !arg_i64(c, a, 5, &to) || !node_of(c, to, &n)) return;
-    if (!group_is_free(c, g)) return;
+    if (!arg_i64(c, a, 4, &from) || !arg_i64(c, a, 5, &to) || !map_get_node(c, to, &n)) return;
+    if (!map_check_group_idle(c, g)) return;
     int at =
         from > 0 && from <= RING_NODES_MAX ? paxos_config_member(&g->config, (uint16_t)from) : -1;
     if (at < 0 || paxos_config_member(&g->config, n.id) >= 0 || n.state != RING_NODE_SERVING) {
@@ -506,7 +506,7 @@ static void group_move(struct change *c, struct ring_group *g, const struct cmd_
                      (long long)(at < 0 ? from : to), g->id);
         return;
     }
-    if (!node_of(c, from, &old)) return;
+    if (!map_get_node(c, from, &old)) return;
     if (!ring_can_add_replica(&g->config)) {
         reply_errorf(c->out,
                      "REFUSED group %u has used all its replica ids, so its replicas cannot be "
@@ -521,16 +521,16 @@ static void group_move(struct change *c, struct ring_group *g, const struct cmd_
     }
     for (int i = 0; i < g->config.count; i++)
         g->target[g->target_count++] = i == at ? n.id : g->config.member[i].node;
-    group_put(c, g);
-    change_end(c);
+    map_put_group(c, g);
+    map_change_end(c);
     reply_ok(c->out);
 }
 
-static void group_split(struct change *c, struct ring_group *g, const struct cmd_args *a)
+static void group_split(struct map_change *c, struct ring_group *g, const struct cmd_args *a)
 {
     int64_t at = (g->slot_lo + g->slot_hi) / 2;
     if (a->count > 4 && !arg_i64(c, a, 4, &at)) return;
-    if (!group_is_free(c, g)) return;
+    if (!map_check_group_idle(c, g)) return;
     if (at <= g->slot_lo || at >= g->slot_hi) {
         reply_errorf(c->out,
                      "ERR group %u has slots %u to %u; split it at a slot above the first of them",
@@ -539,14 +539,14 @@ static void group_split(struct change *c, struct ring_group *g, const struct cmd
         reply_errorf(c->out, "ERR there are %d groups, which is the limit", RING_GROUPS_MAX);
     } else {
         struct ring_group child = {.id = c->settings.next_group++,
-                                   .state = RING_GROUP_BORN,
+                                   .state = RING_GROUP_CREATING,
                                    .slot_lo = (uint16_t)at,
                                    .slot_hi = g->slot_hi};
         g->split_id = child.id;
         g->split_at = (uint16_t)at;
-        group_put(c, g);
-        group_put(c, &child);
-        change_end(c);
+        map_put_group(c, g);
+        map_put_group(c, &child);
+        map_change_end(c);
         reply_i64(c->out, child.id);
     }
 }
@@ -554,10 +554,10 @@ static void group_split(struct change *c, struct ring_group *g, const struct cmd
 /* SYNOD GROUP MOVE id from to | SPLIT id [slot] | MERGE id | TRANSFER id node */
 static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_group g;
     int64_t id;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !group_of(&c, id, &g)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g)) return;
     if (arg_is(a, 2, "move") && a->count == 6)
         group_move(&c, &g, a);
     else if (arg_is(a, 2, "split") && a->count <= 5)
@@ -574,13 +574,13 @@ static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *ou
 /* SYNOD SET name value */
 static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     int64_t value;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &value)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &value)) return;
     if (arg_is(a, 2, "replicas") && value >= 1 && value <= 5)
         c.settings.replicas = (uint32_t)value;
     else if (arg_is(a, 2, "grace-ms") && value >= 1000 && value <= 86400000)
-        c.settings.grace_ms = (uint32_t)value;
+        c.settings.dead_node_timeout_ms = (uint32_t)value;
     else if (arg_is(a, 2, "moves-max") && value >= 0 && value <= RING_GROUPS_MAX)
         c.settings.moves_max = (uint32_t)value;
     else if (arg_is(a, 2, "split-keys") && value >= 0)
@@ -597,21 +597,21 @@ static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
     }
     c.settings.epoch++;
     c.changed = true;
-    change_end(&c);
+    map_change_end(&c);
     reply_ok(out);
 }
 
 #define SYSTEM(name, arity, flags, fn, summary, syntax)                                            \
     {                                                                                              \
         name, "synod", arity, CMD_SYSTEM | CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT | (flags), 0, 0,   \
-            0, CMD_SPREAD_NONE, fn, "cluster", "synod 0.1",                                        \
+            0, CMD_FANOUT_NONE, fn, "cluster", "synod 0.1",                                        \
             "O(N) where N is the number of nodes and groups", summary, syntax                      \
     }
 
 /* What nodes send each other of a client's transaction (redis/command/multi.h). */
 #define TRANSACTION(name, flags, fn, summary, ...)                                                 \
     {                                                                                              \
-        name, "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_SPREAD_NONE, fn,    \
+        name, "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | (flags), 0, 0, 0, CMD_FANOUT_NONE, fn,    \
             "cluster", "synod 0.1", "Depends on commands in the transaction", summary, "",         \
             __VA_ARGS__                                                                            \
     }
@@ -631,15 +631,15 @@ const struct command ring_commands[] = {
     SYSTEM("node", -4, 0, cmd_node, "Drain a node, take it back, remove it, or weigh it",
            "<DRAIN id | UNDRAIN id | REMOVE id | CAPACITY id n>"),
     {"once", "synod", -4, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE | CMD_DENYOOM, 0, 0, 0,
-     CMD_SPREAD_NONE, once_run, "cluster", "synod 0.1", "The command's",
+     CMD_FANOUT_NONE, idempotency_run, "cluster", "synod 0.1", "The command's",
      "A request that is done once, however often it is sent", "", .kind = CMD_IS_ONCE},
     SYSTEM("set", 4, 0, cmd_set, "Change a setting of the cluster",
            "<replicas | grace-ms | moves-max | split-keys | split-ops | merge-keys> value"),
-    {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_SPREAD_NONE,
+    {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key", "Is a key written to from here on?",
      "key [key ...]"},
     {"watch-all", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1,
-     CMD_SPREAD_CONCAT, multi_watch, "cluster", "synod 0.1", "O(1) for every key",
+     CMD_FANOUT_CONCAT, multi_watch, "cluster", "synod 0.1", "O(1) for every key",
      "Is a key written to from here on?", "key [key ...]"},
 };
 const size_t ring_command_count = sizeof ring_commands / sizeof *ring_commands;

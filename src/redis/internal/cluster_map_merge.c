@@ -6,33 +6,33 @@
 
 struct neighbour {
     uint16_t slot;  /* wanted: the one that begins here, */
-    uint32_t taken; /* or that is to take this one over; 0: by the slot */
+    uint32_t merged_id; /* or that is to take this one over; 0: by the slot */
     struct ring_group found;
-    bool is;
+    bool exists;
 };
 
-static void neighbour_look(void *ctx, const struct ring_group *g)
+static void neighbour_visit(void *ctx, const struct ring_group *g)
 {
     struct neighbour *n = ctx;
     if (g->state != RING_GROUP_SERVING) return;
-    if (n->taken ? g->merge_id != n->taken : g->slot_lo != n->slot) return;
+    if (n->merged_id ? g->merge_id != n->merged_id : g->slot_lo != n->slot) return;
     n->found = *g;
-    n->is = true;
+    n->exists = true;
 }
 
-static bool neighbour_find(struct change *c, struct neighbour *n)
+static bool neighbour_find(struct map_change *c, struct neighbour *n)
 {
-    return rows_walk(c->v, &(struct walk){.group = neighbour_look, .ctx = n});
+    return map_visit(c->v, &(struct map_visitor){.group = neighbour_visit, .ctx = n});
 }
 
-static void call_off(struct change *c, struct ring_group *left, struct ring_group *right)
+static void cancel_merge(struct map_change *c, struct ring_group *left, struct ring_group *right)
 {
     right->merging = false;
     right->sealed = 0;
-    group_put(c, right);
+    map_put_group(c, right);
     if (!left) return;
     left->merge_id = 0;
-    group_put(c, left);
+    map_put_group(c, left);
 }
 
 static void target_put(struct ring_group *g, const struct paxos_config *at)
@@ -45,10 +45,10 @@ static void target_put(struct ring_group *g, const struct paxos_config *at)
 /* MAP MERGE id, GROUP MERGE id: the group takes over the one whose slots follow; its id. */
 void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_group g;
     int64_t id;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !group_of(&c, id, &g)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g)) return;
     struct neighbour right = {.slot = g.slot_hi};
     if (!neighbour_find(&c, &right)) return;
     if (g.id == 0) { /* were it short of a quorum, nobody could be told that the other is gone */
@@ -62,50 +62,50 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
                      g.id);
         return;
     }
-    if (!group_is_free(&c, &g)) return;
-    if (!right.is) {
+    if (!map_check_group_idle(&c, &g)) return;
+    if (!right.exists) {
         reply_errorf(out, "TRYAGAIN the group at slot %u is being born", g.slot_hi);
         return;
     }
-    if (!group_is_free(&c, &right.found)) return;
+    if (!map_check_group_idle(&c, &right.found)) return;
     g.merge_id = right.found.id;
     right.found.merging = true;
     right.found.sealed = 0;
     if (!ring_same_nodes(&g.config, &right.found.config)) target_put(&right.found, &g.config);
-    group_put(&c, &g);
-    group_put(&c, &right.found);
-    change_end(&c);
+    map_put_group(&c, &g);
+    map_put_group(&c, &right.found);
+    map_change_end(&c);
     reply_i64(out, right.found.id);
 }
 
 /* The group of the third word, if it is being merged, and who takes it over. False: answered (1: it
  * may open again), or missed. */
-static bool merging_of(struct change *c, const struct cmd_args *a, struct ring_group *g,
+static bool merging_of(struct map_change *c, const struct cmd_args *a, struct ring_group *g,
                        struct neighbour *left)
 {
     int64_t id;
-    if (!change_begin(c, c->v, c->out) || !arg_i64(c, a, 3, &id) || !group_of(c, id, g))
+    if (!map_change_begin(c, c->v, c->out) || !arg_i64(c, a, 3, &id) || !map_get_group(c, id, g))
         return false;
-    *left = (struct neighbour){.taken = g->id};
+    *left = (struct neighbour){.merged_id = g->id};
     if (g->merging) return neighbour_find(c, left);
     reply_i64(c->out, 1);
     return false;
 }
 
 /* 0: it is sealed, and stays so; 1: it may open again. At position 0 it is not to be. */
-static void seal_or_call_off(struct change *c, struct ring_group *g, struct neighbour *left,
+static void seal_or_cancel(struct map_change *c, struct ring_group *g, struct neighbour *left,
                              uint64_t position)
 {
-    bool meet = left->is && !left->found.target_count && !g->target_count &&
+    bool colocated = left->exists && !left->found.target_count && !g->target_count &&
                 ring_same_nodes(&g->config, &left->found.config);
     /* A lower one may be an old word, of a merge that was called off. */
-    if (meet && position > g->sealed) {
+    if (colocated && position > g->sealed) {
         g->sealed = position;
-        group_put(c, g);
+        map_put_group(c, g);
     } else if (!g->sealed) {
-        call_off(c, left->is ? &left->found : NULL, g);
+        cancel_merge(c, left->exists ? &left->found : NULL, g);
     }
-    change_end(c);
+    map_change_end(c);
     reply_i64(c->out, g->sealed == 0);
 }
 
@@ -113,36 +113,36 @@ static void seal_or_call_off(struct change *c, struct ring_group *g, struct neig
  * the two are not where they were. */
 void map_sealed(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c = {.v = v, .out = out};
+    struct map_change c = {.v = v, .out = out};
     struct ring_group g;
     struct neighbour left;
     int64_t position;
     if (merging_of(&c, a, &g, &left) && arg_i64(&c, a, 4, &position))
-        seal_or_call_off(&c, &g, &left, (uint64_t)position);
+        seal_or_cancel(&c, &g, &left, (uint64_t)position);
 }
 
 /* MAP OPEN id: its leader calls the merge off, for it takes too long, or knows of none. It may be
  * too late for that. */
 void map_open(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c = {.v = v, .out = out};
+    struct map_change c = {.v = v, .out = out};
     struct ring_group g;
     struct neighbour left;
-    if (merging_of(&c, a, &g, &left)) seal_or_call_off(&c, &g, &left, 0);
+    if (merging_of(&c, a, &g, &left)) seal_or_cancel(&c, &g, &left, 0);
 }
 
 /* MAP MERGED id right: the group has that neighbour's slots. Said more than once, so it counts only
  * while that one is the neighbour (seed 6002302). */
 void map_merged(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct change c;
+    struct map_change c;
     struct ring_group g, right;
-    int64_t id, taken;
-    if (!change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &taken) ||
-        !group_of(&c, id, &g))
+    int64_t id, merged_id;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &merged_id) ||
+        !map_get_group(&c, id, &g))
         return;
-    if (g.merge_id && g.merge_id == taken) {
-        if (!group_of(&c, taken, &right)) return;
+    if (g.merge_id && g.merge_id == merged_id) {
+        if (!map_get_group(&c, merged_id, &right)) return;
         if (!right.sealed) {
             reply_error(out, "ERR the group was not sealed, and so cannot have been taken over");
             return;
@@ -153,18 +153,18 @@ void map_merged(struct view *v, const struct cmd_args *a, struct reply *out)
                                     .state = RING_GROUP_FREE,
                                     .slot_lo = right.slot_hi,
                                     .slot_hi = right.slot_hi};
-        group_put(&c, &g);
-        group_put(&c, &right);
-        change_end(&c);
+        map_put_group(&c, &g);
+        map_put_group(&c, &right);
+        map_change_end(&c);
     }
     reply_ok(out);
 }
 
-bool merge_hold_members(struct change *c, struct ring_group *g)
+bool merge_keep_colocated(struct map_change *c, struct ring_group *g)
 {
     struct ring_group right;
     if (!g->merge_id) return true;
-    if (!group_of(c, g->merge_id, &right)) return false;
+    if (!map_get_group(c, g->merge_id, &right)) return false;
     if (right.sealed && !ring_same_nodes(&g->config, &right.config)) target_put(g, &right.config);
     return true;
 }

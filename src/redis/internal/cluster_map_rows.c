@@ -3,7 +3,7 @@
 
 #define ERR_NO_MAP "TRYAGAIN the cluster map is not written yet; the cluster is being founded"
 
-enum row_found row_get(struct view *v, uint8_t type, uint32_t id, struct ring_row *row)
+enum row_found map_get_row(struct view *v, uint8_t type, uint32_t id, struct ring_row *row)
 {
     struct buf suffix = {0}, key = {0};
     struct bytes value;
@@ -12,11 +12,11 @@ enum row_found row_get(struct view *v, uint8_t type, uint32_t id, struct ring_ro
     enum view_result found = view_get(v, buf_bytes(&key), &value);
     buf_deinit(&suffix), buf_deinit(&key);
     if (found == VIEW_MISS) return ROW_MISS;
-    return found == VIEW_FOUND && ring_row_decode(value, row) && row->type == type ? ROW_THERE
+    return found == VIEW_FOUND && ring_row_decode(value, row) && row->type == type ? ROW_FOUND
                                                                                    : ROW_ABSENT;
 }
 
-void row_put(struct change *c, struct ring_row *row)
+void map_put_row(struct map_change *c, struct ring_row *row)
 {
     struct buf suffix = {0}, key = {0}, value = {0};
     uint32_t id = row->type == RING_ROW_NODE    ? row->node.id
@@ -34,49 +34,49 @@ void row_put(struct change *c, struct ring_row *row)
     buf_deinit(&suffix), buf_deinit(&key), buf_deinit(&value);
 }
 
-void node_put(struct change *c, const struct ring_node *n)
+void map_put_node(struct map_change *c, const struct ring_node *n)
 {
     struct ring_row row = {.type = RING_ROW_NODE, .node = *n};
-    row_put(c, &row);
+    map_put_row(c, &row);
 }
 
-void group_put(struct change *c, const struct ring_group *g)
+void map_put_group(struct map_change *c, const struct ring_group *g)
 {
     struct ring_row row = {.type = RING_ROW_GROUP, .group = *g};
-    row_put(c, &row);
+    map_put_row(c, &row);
 }
 
-bool change_begin(struct change *c, struct view *v, struct reply *out)
+bool map_change_begin(struct map_change *c, struct view *v, struct reply *out)
 {
     struct ring_row row;
-    *c = (struct change){.v = v, .out = out};
-    switch (row_get(v, RING_ROW_SETTINGS, 0, &row)) {
-    case ROW_THERE: c->settings = row.settings; return true;
+    *c = (struct map_change){.v = v, .out = out};
+    switch (map_get_row(v, RING_ROW_SETTINGS, 0, &row)) {
+    case ROW_FOUND: c->settings = row.settings; return true;
     case ROW_ABSENT: reply_error(out, ERR_NO_MAP); return false;
     case ROW_MISS: break;
     }
     return false;
 }
 
-void change_end(struct change *c)
+void map_change_end(struct map_change *c)
 {
     if (!c->changed) return;
     struct ring_row row = {.type = RING_ROW_SETTINGS, .settings = c->settings};
-    row_put(c, &row);
+    map_put_row(c, &row);
 }
 
-void change_decree(struct change *c)
+void map_change_end_with_epoch(struct map_change *c)
 {
-    change_end(c);
+    map_change_end(c);
     reply_array(c->out, 2);
     reply_i64(c->out, (int64_t)c->settings.epoch);
 }
 
-bool node_of(struct change *c, int64_t id, struct ring_node *n)
+bool map_get_node(struct map_change *c, int64_t id, struct ring_node *n)
 {
     struct ring_row row;
     enum row_found found = id > 0 && id <= RING_NODES_MAX
-                               ? row_get(c->v, RING_ROW_NODE, (uint32_t)id, &row)
+                               ? map_get_row(c->v, RING_ROW_NODE, (uint32_t)id, &row)
                                : ROW_ABSENT;
     if (found == ROW_MISS) return false;
     if (found == ROW_ABSENT) {
@@ -88,11 +88,11 @@ bool node_of(struct change *c, int64_t id, struct ring_node *n)
     return true;
 }
 
-bool group_of(struct change *c, int64_t id, struct ring_group *g)
+bool map_get_group(struct map_change *c, int64_t id, struct ring_group *g)
 {
     struct ring_row row;
     enum row_found found = id >= 0 && id < RING_GROUPS_MAX
-                               ? row_get(c->v, RING_ROW_GROUP, (uint32_t)id, &row)
+                               ? map_get_row(c->v, RING_ROW_GROUP, (uint32_t)id, &row)
                                : ROW_ABSENT;
     if (found == ROW_MISS) return false;
     if (found == ROW_ABSENT || row.group.state == RING_GROUP_FREE) {
@@ -106,7 +106,7 @@ bool group_of(struct change *c, int64_t id, struct ring_group *g)
 
 static bool walk_row(void *ctx, struct bytes key, struct bytes value)
 {
-    struct walk *w = ctx;
+    struct map_visitor *w = ctx;
     struct ring_row row;
     (void)key;
     if (!ring_row_decode(value, &row)) return true;
@@ -115,7 +115,7 @@ static bool walk_row(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-bool rows_walk(struct view *v, struct walk *w)
+bool map_visit(struct view *v, struct map_visitor *w)
 {
     struct buf lo = {0}, hi = {0};
     keys_kind(&lo, 0, KEYS_SYSTEM);
@@ -130,16 +130,16 @@ bool arg_is(const struct cmd_args *a, uint32_t i, const char *word)
     return i < a->count && bytes_equal_nocase(a->v[i], word);
 }
 
-bool arg_i64(struct change *c, const struct cmd_args *a, uint32_t i, int64_t *v)
+bool arg_i64(struct map_change *c, const struct cmd_args *a, uint32_t i, int64_t *v)
 {
     if (i < a->count && bytes_to_i64(a->v[i], v)) return true;
     reply_error(c->out, i < a->count ? ERR_NOT_INTEGER : ERR_SYNTAX);
     return false;
 }
 
-bool group_is_free(struct change *c, const struct ring_group *g)
+bool map_check_group_idle(struct map_change *c, const struct ring_group *g)
 {
-    if (!ring_group_changes(g)) return true;
+    if (!ring_group_is_changing(g)) return true;
     reply_errorf(c->out, "TRYAGAIN group %u is being moved, split or merged already", g->id);
     return false;
 }

@@ -19,24 +19,24 @@ static uint64_t number_of(struct bytes in)
     return reader_u64(&r);
 }
 
-void cut_rows_each(void *ctx, struct bytes key, struct bytes value)
+void db_snapshot_txn_put(void *ctx, struct bytes key, struct bytes value)
 {
     struct buf *rows = ctx;
     struct txn_id id;
     struct txn_record r;
-    bool sound = txn_row_id(key, &id) && txn_record_get(value, &r);
-    ASSERT(sound);
-    buf_u64(rows, id.who);
+    bool valid = txn_row_id(key, &id) && txn_record_get(value, &r);
+    ASSERT(valid);
+    buf_u64(rows, id.coordinator);
     buf_u64(rows, id.seq);
     buf_u8(rows, r.state == TXN_DECIDED);
     buf_varint(rows, r.count);
     buf_append_bytes(rows, r.groups);
 }
 
-bool cut_rows_next(struct reader *r, struct cut_row *row)
+bool db_snapshot_txn_next(struct reader *r, struct db_snapshot_txn_row *row)
 {
-    if (!reader_left(r)) return false;
-    *row = (struct cut_row){.who = reader_u64(r)};
+    if (!reader_remaining(r)) return false;
+    *row = (struct db_snapshot_txn_row){.coordinator = reader_u64(r)};
     row->seq = reader_u64(r);
     row->decided = reader_u8(r) != 0;
     uint64_t writers = reader_varint(r);
@@ -46,7 +46,7 @@ bool cut_rows_next(struct reader *r, struct cut_row *row)
     return !r->bad;
 }
 
-void cut_part_put(struct buf *out, const struct cut_snapshot_part *p)
+void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p)
 {
     buf_u32(out, p->group);
     buf_u16(out, p->slot_lo);
@@ -54,85 +54,85 @@ void cut_part_put(struct buf *out, const struct cut_snapshot_part *p)
     buf_u64(out, p->position);
 }
 
-struct cut_snapshot_part cut_part_get(const struct cut_snapshot *s, uint32_t i)
+struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i)
 {
     ASSERT(i < s->parts);
-    struct reader r = reader_of(bytes_of(s->part.data + (size_t)i * CUT_PART, CUT_PART));
-    struct cut_snapshot_part p = {.group = reader_u32(&r)};
+    struct reader r = reader_of(bytes_of(s->part.data + (size_t)i * DB_SNAPSHOT_PART_BYTES, DB_SNAPSHOT_PART_BYTES));
+    struct db_snapshot_meta_part p = {.group = reader_u32(&r)};
     p.slot_lo = reader_u16(&r);
     p.slot_hi = reader_u16(&r);
     p.position = reader_u64(&r);
     return p;
 }
 
-void cut_snapshot_put(struct buf *out, const struct cut_snapshot *s)
+void db_snapshot_meta_put(struct buf *out, const struct db_snapshot_meta *s)
 {
     buf_u8(out, ROW_VERSION);
-    buf_u64(out, s->cut);
-    buf_u64(out, s->made_ms);
+    buf_u64(out, s->id);
+    buf_u64(out, s->created_ms);
     buf_u64(out, s->expires_ms);
-    buf_u64(out, s->hold_ns);
+    buf_u64(out, s->freeze_ns);
     buf_u16(out, s->node);
     buf_u64(out, s->job);
     buf_varint(out, s->parts);
     buf_append_bytes(out, s->part);
-    buf_append_bytes(out, s->in);
+    buf_append_bytes(out, s->committed_txns);
 }
 
-bool cut_snapshot_get(struct bytes in, struct cut_snapshot *s)
+bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s)
 {
     struct reader r = reader_of(in);
     uint8_t version = reader_u8(&r);
-    *s = (struct cut_snapshot){.cut = reader_u64(&r)};
-    s->made_ms = reader_u64(&r);
+    *s = (struct db_snapshot_meta){.id = reader_u64(&r)};
+    s->created_ms = reader_u64(&r);
     s->expires_ms = reader_u64(&r);
-    s->hold_ns = reader_u64(&r);
+    s->freeze_ns = reader_u64(&r);
     s->node = reader_u16(&r);
     s->job = reader_u64(&r);
     uint64_t parts = reader_varint(&r);
     if (r.bad || version != ROW_VERSION || !parts || parts > SLOT_COUNT) return false;
     s->parts = (uint32_t)parts;
-    s->part = reader_take(&r, (size_t)parts * CUT_PART);
-    s->in = reader_take(&r, reader_left(&r));
-    return !r.bad && s->in.size % CUT_IN == 0;
+    s->part = reader_take(&r, (size_t)parts * DB_SNAPSHOT_PART_BYTES);
+    s->committed_txns = reader_take(&r, reader_remaining(&r));
+    return !r.bad && s->committed_txns.size % DB_SNAPSHOT_TXN_ID_BYTES == 0;
 }
 
-void cut_name_put(char name[CUT_NAME + 1], uint64_t cut)
+void db_snapshot_name_put(char name[DB_SNAPSHOT_NAME_BYTES + 1], uint64_t id)
 {
-    for (int i = 0; i < CUT_NAME; i++) name[i] = "0123456789abcdef"[cut >> (60 - 4 * i) & 15];
-    name[CUT_NAME] = 0;
+    for (int i = 0; i < DB_SNAPSHOT_NAME_BYTES; i++) name[i] = "0123456789abcdef"[id >> (60 - 4 * i) & 15];
+    name[DB_SNAPSHOT_NAME_BYTES] = 0;
 }
 
-bool cut_name_get(struct bytes name, uint64_t *cut)
+bool db_snapshot_name_get(struct bytes name, uint64_t *id)
 {
-    return bytes_to_hex64(name, cut) && *cut != 0;
+    return bytes_to_hex64(name, id) && *id != 0;
 }
 
 /* ---- at a group's leader. They read nothing, so they are never run twice: the hold is theirs to
  * change ---- */
 
-static const char *const refusal[] = {
-    [HOLD_BUSY] = "TRYAGAIN another cut is being made",
-    [HOLD_RESTS] = "TRYAGAIN a group was held for a cut just now, and rests",
-    [HOLD_CHANGES] = "TRYAGAIN a group is about to be split, merged, or to change its members",
-    [HOLD_OVER] = "CUTLOST the cut was given up",
+static const char *const freeze_errors[] = {
+    [FREEZE_BUSY] = "TRYAGAIN another cut is being made",
+    [FREEZE_COOLING_DOWN] = "TRYAGAIN a group was held for a cut just now, and rests",
+    [FREEZE_SLOTS_CHANGING] = "TRYAGAIN a group is about to be split, merged, or to change its members",
+    [FREEZE_ALREADY_ENDED] = "CUTLOST the cut was given up",
 };
 
-static bool is_asked(struct view *v, const struct cmd_args *a, uint64_t *cut, struct reply *out)
+static bool parse_id(struct view *v, const struct cmd_args *a, uint64_t *id, struct reply *out)
 {
-    *cut = number_of(a->v[2]);
-    if (v->hold && *cut) return true;
+    *id = number_of(a->v[2]);
+    if (v->freeze && *id) return true;
     reply_error(out, ERR_BAD);
     return false;
 }
 
-void cut_freeze(struct view *v, const struct cmd_args *a, struct reply *out)
+void db_snapshot_cmd_freeze(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    uint64_t cut;
-    if (!is_asked(v, a, &cut, out)) return;
-    enum hold_answer answer = hold_begin(v->hold, cut);
-    if (answer != HOLD_IS_HELD) {
-        reply_error(out, refusal[answer]);
+    uint64_t id;
+    if (!parse_id(v, a, &id, out)) return;
+    enum freeze_result result = freeze_begin(v->freeze, id);
+    if (result != FREEZE_ACTIVE) {
+        reply_error(out, freeze_errors[result]);
         return;
     }
     struct buf b = {0};
@@ -145,32 +145,32 @@ void cut_freeze(struct view *v, const struct cmd_args *a, struct reply *out)
 
 #define TEXT_LOST "CUTLOST the group is not held for this cut (any more)"
 
-void cut_snap(struct view *v, const struct cmd_args *a, struct reply *out)
+void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    uint64_t cut, ttl_ms = number_of(a->v[4]);
-    if (!is_asked(v, a, &cut, out)) return;
-    bool held = hold_holds(v->hold, v->hold->now) && v->hold->cut == cut;
+    uint64_t id, ttl_ms = number_of(a->v[4]);
+    if (!parse_id(v, a, &id, out)) return;
+    bool frozen = freeze_is_active(v->freeze, v->freeze->now) && v->freeze->snapshot_id == id;
     bool same = v->leadership == number_of(a->v[3]);
-    if (!(held && same) && !MUTANT(MUTANT_CUT_UNHELD)) {
+    if (!(frozen && same) && !MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED)) {
         reply_error(out, TEXT_LOST);
         return;
     }
     /* G8: like any reader it may not come before these, and it cannot wait: they try again. */
     for (struct lock_owner *o = v->locks ? v->locks->first : NULL, *next; o; o = next) {
         next = o->next;
-        if (o->firm && o->state == LOCK_OPEN && !MUTANT(MUTANT_CUT_SOFT)) locks_drop(v->locks, o);
+        if (o->committing && o->state == LOCK_OPEN && !MUTANT(MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED)) locks_drop(v->locks, o);
     }
-    view_snap(v, cut, ttl_ms);
+    view_db_snapshot(v, id, ttl_ms);
     reply_ok(out);
 }
 
-void cut_resume(struct view *v, const struct cmd_args *a, struct reply *out)
+void db_snapshot_cmd_resume(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    uint64_t cut;
-    if (!is_asked(v, a, &cut, out)) return;
-    struct cut_hold *h = v->hold;
-    bool same = v->leadership == number_of(a->v[3]) || MUTANT(MUTANT_CUT_UNHELD);
-    if (hold_lasted(h, cut) && same) {
+    uint64_t id;
+    if (!parse_id(v, a, &id, out)) return;
+    struct freeze *h = v->freeze;
+    bool same = v->leadership == number_of(a->v[3]) || MUTANT(MUTANT_FREEZE_FALSELY_CONFIRMED);
+    if (freeze_was_continuous(h, id) && same) {
         struct buf b = {0};
         buf_u64(&b, h->position);
         buf_u64(&b, h->now - h->since);
@@ -180,30 +180,30 @@ void cut_resume(struct view *v, const struct cmd_args *a, struct reply *out)
     } else {
         reply_error(out, TEXT_LOST);
     }
-    hold_end(h, cut, h->now);
+    freeze_end(h, id, h->now);
 }
 
-void cut_let_go(struct view *v, const struct cmd_args *a, struct reply *out)
+void db_snapshot_cmd_letgo(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    uint64_t cut;
-    if (!is_asked(v, a, &cut, out)) return;
-    if (number_of(a->v[3]) && !v->hold->changes) view_snap(v, cut, 0);
-    hold_end(v->hold, cut, v->hold->now);
+    uint64_t id;
+    if (!parse_id(v, a, &id, out)) return;
+    if (number_of(a->v[3]) && !v->freeze->slots_changing) view_db_snapshot(v, id, 0);
+    freeze_end(v->freeze, id, v->freeze->now);
     reply_ok(out);
 }
 
 /* ---- the rows of snapshots, in group 0 ---- */
 
-static void row_key(struct buf *out, uint64_t cut)
+static void row_key(struct buf *out, uint64_t id)
 {
     uint8_t suffix[9] = {'c'};
-    be64_put(suffix + 1, cut);
+    be64_put(suffix + 1, id);
     keys_system(out, bytes_of(suffix, sizeof suffix));
 }
 
 struct listing {
     struct buf rows; /* blobs: those that are not expired */
-    struct buf gone; /* cut:8 of the others */
+    struct buf expired; /* cut:8 of the others */
     uint64_t count;
     uint64_t now_ms;
 };
@@ -211,11 +211,11 @@ struct listing {
 static bool list_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct listing *l = ctx;
-    struct cut_snapshot s;
+    struct db_snapshot_meta s;
     (void)key;
-    if (!cut_snapshot_get(value, &s)) return true;
+    if (!db_snapshot_meta_get(value, &s)) return true;
     if (s.expires_ms < l->now_ms) {
-        buf_u64(&l->gone, s.cut);
+        buf_u64(&l->expired, s.id);
         return true;
     }
     buf_blob(&l->rows, value);
@@ -235,38 +235,38 @@ static bool list_rows(struct view *v, struct listing *l)
     return !v->missed;
 }
 
-static void row_delete(struct view *v, uint64_t cut)
+static void row_delete(struct view *v, uint64_t id)
 {
     struct buf key = {0};
-    row_key(&key, cut);
+    row_key(&key, id);
     view_del(v, buf_bytes(&key));
     buf_deinit(&key);
 }
 
 static void snapshot_put(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct cut_snapshot s;
+    struct db_snapshot_meta s;
     struct listing l;
-    if (a->count != 4 || !cut_snapshot_get(a->v[3], &s) || s.expires_ms > CUT_TTL_MAX_MS) {
+    if (a->count != 4 || !db_snapshot_meta_get(a->v[3], &s) || s.expires_ms > DB_SNAPSHOT_TTL_MAX_MS) {
         reply_error(out, ERR_BAD);
         return;
     }
-    if (list_rows(v, &l) && l.count >= CUT_SNAPSHOTS_MAX) {
+    if (list_rows(v, &l) && l.count >= DB_SNAPSHOTS_MAX) {
         reply_errorf(out, "ERR there are %d snapshots, the most there may be: SNAPSHOT DROP one",
-                     CUT_SNAPSHOTS_MAX);
+                     DB_SNAPSHOTS_MAX);
     } else if (!v->missed) {
         struct buf key = {0}, row = {0};
-        struct reader gone = reader_of(buf_bytes(&l.gone));
-        while (reader_left(&gone)) row_delete(v, reader_u64(&gone));
-        row_key(&key, s.cut);
-        s.made_ms = l.now_ms;
+        struct reader expired = reader_of(buf_bytes(&l.expired));
+        while (reader_remaining(&expired)) row_delete(v, reader_u64(&expired));
+        row_key(&key, s.id);
+        s.created_ms = l.now_ms;
         s.expires_ms += l.now_ms;
-        cut_snapshot_put(&row, &s);
+        db_snapshot_meta_put(&row, &s);
         view_put(v, buf_bytes(&key), buf_bytes(&row));
         buf_deinit(&key), buf_deinit(&row);
         reply_ok(out);
     }
-    buf_deinit(&l.rows), buf_deinit(&l.gone);
+    buf_deinit(&l.rows), buf_deinit(&l.expired);
 }
 
 static void snapshot_list(struct view *v, struct reply *out)
@@ -275,9 +275,9 @@ static void snapshot_list(struct view *v, struct reply *out)
     if (list_rows(v, &l)) {
         struct reader r = reader_of(buf_bytes(&l.rows));
         reply_array(out, l.count);
-        while (reader_left(&r)) reply_bulk(out, reader_blob(&r));
+        while (reader_remaining(&r)) reply_bulk(out, reader_blob(&r));
     }
-    buf_deinit(&l.rows), buf_deinit(&l.gone);
+    buf_deinit(&l.rows), buf_deinit(&l.expired);
 }
 
 static void snapshot_orphans(struct view *v, struct reply *out)
@@ -286,13 +286,13 @@ static void snapshot_orphans(struct view *v, struct reply *out)
     struct buf cuts = {0};
     if (list_rows(v, &l)) {
         struct reader r = reader_of(buf_bytes(&l.rows));
-        struct cut_snapshot s;
-        while (reader_left(&r) && !MUTANT(MUTANT_JOB_ORPHANS))
-            if (cut_snapshot_get(reader_blob(&r), &s) && s.job && !job_uses(v, s.job, s.cut))
-                buf_u64(&cuts, s.cut);
+        struct db_snapshot_meta s;
+        while (reader_remaining(&r) && !MUTANT(MUTANT_JOB_ORPHANS))
+            if (db_snapshot_meta_get(reader_blob(&r), &s) && s.job && !job_uses_snapshot(v, s.job, s.id))
+                buf_u64(&cuts, s.id);
         if (!v->missed) reply_bulk(out, buf_bytes(&cuts));
     }
-    buf_deinit(&l.rows), buf_deinit(&l.gone), buf_deinit(&cuts);
+    buf_deinit(&l.rows), buf_deinit(&l.expired), buf_deinit(&cuts);
 }
 
 static void snapshot_leases(struct view *v, struct reply *out)
@@ -300,34 +300,34 @@ static void snapshot_leases(struct view *v, struct reply *out)
     struct listing l;
     struct buf leases = {0};
     if (list_rows(v, &l)) {
-        struct cut_snapshot s;
-        for (struct reader r = reader_of(buf_bytes(&l.rows)); reader_left(&r);) {
-            if (!cut_snapshot_get(reader_blob(&r), &s)) continue;
-            buf_u64(&leases, s.cut);
+        struct db_snapshot_meta s;
+        for (struct reader r = reader_of(buf_bytes(&l.rows)); reader_remaining(&r);) {
+            if (!db_snapshot_meta_get(reader_blob(&r), &s)) continue;
+            buf_u64(&leases, s.id);
             buf_u64(&leases, s.expires_ms - l.now_ms);
         }
         reply_bulk(out, buf_bytes(&leases));
     }
-    buf_deinit(&l.rows), buf_deinit(&l.gone), buf_deinit(&leases);
+    buf_deinit(&l.rows), buf_deinit(&l.expired), buf_deinit(&leases);
 }
 
 /* A renewal never shortens the lease, so a late or repeated one is harmless. It never revives an
  * expired snapshot, because replicas may have released their state. */
 static void snapshot_renew(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (a->count != 5 || number_of(a->v[4]) > CUT_TTL_MAX_MS) {
+    if (a->count != 5 || number_of(a->v[4]) > DB_SNAPSHOT_TTL_MAX_MS) {
         reply_error(out, ERR_BAD);
         return;
     }
     struct buf key = {0}, row = {0};
     struct bytes value;
-    struct cut_snapshot s;
+    struct db_snapshot_meta s;
     uint64_t now_ms = (uint64_t)v->now_ms, until_ms = now_ms + number_of(a->v[4]);
     row_key(&key, number_of(a->v[3]));
     enum view_result found = view_get(v, buf_bytes(&key), &value);
-    if (found == VIEW_FOUND && cut_snapshot_get(value, &s) && s.expires_ms >= now_ms) {
+    if (found == VIEW_FOUND && db_snapshot_meta_get(value, &s) && s.expires_ms >= now_ms) {
         if (s.expires_ms < until_ms) s.expires_ms = until_ms;
-        cut_snapshot_put(&row, &s);
+        db_snapshot_meta_put(&row, &s);
         view_put(v, buf_bytes(&key), buf_bytes(&row));
         reply_bulk(out, buf_bytes(&row));
     } else if (found != VIEW_MISS) {
@@ -341,21 +341,21 @@ static void snapshot_one(struct view *v, const struct cmd_args *a, bool drop, st
 {
     struct buf key = {0};
     struct bytes value;
-    struct cut_snapshot s;
-    uint64_t cut = a->count == 4 ? number_of(a->v[3]) : 0;
-    row_key(&key, cut);
+    struct db_snapshot_meta s;
+    uint64_t id = a->count == 4 ? number_of(a->v[3]) : 0;
+    row_key(&key, id);
     enum view_result found = view_get(v, buf_bytes(&key), &value);
-    bool there = found == VIEW_FOUND && cut_snapshot_get(value, &s) &&
+    bool exists = found == VIEW_FOUND && db_snapshot_meta_get(value, &s) &&
                  (drop || s.expires_ms >= (uint64_t)v->now_ms);
-    if (there)
+    if (exists)
         reply_bulk(out, value);
     else if (found != VIEW_MISS)
         reply_nil(out);
-    if (there && drop) view_del(v, buf_bytes(&key));
+    if (exists && drop) view_del(v, buf_bytes(&key));
     buf_deinit(&key);
 }
 
-static void cut_snapshot(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_snapshot(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     if (arg_is(a, 2, "put"))
         snapshot_put(v, a, out);
@@ -373,19 +373,19 @@ static void cut_snapshot(struct view *v, const struct cmd_args *a, struct reply 
         reply_error(out, ERR_BAD);
 }
 
-#define CUT(name, arity, flags, fn, summary)                                                       \
+#define INTERNAL_ROW(name, arity, flags, fn, summary)                                                       \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_GROUP | (flags), 0, 0, 0,          \
-            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, ""                       \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, ""                       \
     }
 
 const struct command cut_commands[] = {
-    CUT("freeze", 3, CMD_READONLY, cut_freeze, "Hold replies for a cut"),
-    CUT("letgo", 4, CMD_WRITE, cut_let_go, "A cut is given up, or its snapshot dropped"),
-    CUT("resume", 4, CMD_READONLY, cut_resume, "Let go of what is held, and say that it was"),
-    CUT("snap", 5, CMD_WRITE, cut_snap, "Keep the state of now"),
-    CUT("snapshot", -3, CMD_WRITE, cut_snapshot, "The rows of snapshots: PUT, RENEW, DROP"),
-    CUT("snapshot-read", -3, CMD_READONLY, cut_snapshot,
+    INTERNAL_ROW("freeze", 3, CMD_READONLY, db_snapshot_cmd_freeze, "Hold replies for a cut"),
+    INTERNAL_ROW("letgo", 4, CMD_WRITE, db_snapshot_cmd_letgo, "A cut is given up, or its snapshot dropped"),
+    INTERNAL_ROW("resume", 4, CMD_READONLY, db_snapshot_cmd_resume, "Let go of what is held, and say that it was"),
+    INTERNAL_ROW("snap", 5, CMD_WRITE, db_snapshot_cmd_snap, "Keep the state of now"),
+    INTERNAL_ROW("snapshot", -3, CMD_WRITE, cmd_snapshot, "The rows of snapshots: PUT, RENEW, DROP"),
+    INTERNAL_ROW("snapshot-read", -3, CMD_READONLY, cmd_snapshot,
         "The rows of snapshots: GET, LIST, LEASES, ORPHANS"),
 };
 const size_t cut_command_count = sizeof cut_commands / sizeof *cut_commands;

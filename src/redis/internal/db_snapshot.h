@@ -36,92 +36,92 @@
 #include "txn/db_snapshot.h"
 #include "txn/freeze.h"
 
-#define CUT_SNAPSHOTS_MAX 32
-#define CUT_LEASE_LEVEL   3 /* cluster level that brought RENEW and LEASES */
-#define CUT_TTL_MAX_MS    (24 * 3600 * 1000ull)
-#define CUT_ROWS_MAX      (1u << 20) /* bytes of rows in one group: more, and there is no cut now */
+#define DB_SNAPSHOTS_MAX 32
+#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION   3 /* cluster level that brought RENEW and LEASES */
+#define DB_SNAPSHOT_TTL_MAX_MS    (24 * 3600 * 1000ull)
+#define DB_SNAPSHOT_TXN_BYTES_MAX      (1u << 20) /* bytes of rows in one group: more, and there is no cut now */
 
-cmd_fn cut_freeze, cut_snap, cut_resume, cut_let_go;
+cmd_fn db_snapshot_cmd_freeze, db_snapshot_cmd_snap, db_snapshot_cmd_resume, db_snapshot_cmd_letgo;
 /* Does it speak of a hold? Its own reply is never held. */
-static inline bool cut_is(const struct command *c)
+static inline bool db_snapshot_is_freeze_command(const struct command *c)
 {
-    return c->fn == cut_freeze || c->fn == cut_snap || c->fn == cut_resume || c->fn == cut_let_go;
+    return c->fn == db_snapshot_cmd_freeze || c->fn == db_snapshot_cmd_snap || c->fn == db_snapshot_cmd_resume || c->fn == db_snapshot_cmd_letgo;
 }
 
 /* Appends what the engine's row says of a transaction, for shard_txns_each. */
-void cut_rows_each(void *rows, struct bytes key, struct bytes value); /* rows: a struct buf */
+void db_snapshot_txn_put(void *rows, struct bytes key, struct bytes value); /* rows: a struct buf */
 /* Takes one; group is the caller's to set. False: the end, or malformed (then r->bad). */
-bool cut_rows_next(struct reader *r, struct cut_row *row);
+bool db_snapshot_txn_next(struct reader *r, struct db_snapshot_txn_row *row);
 
-struct cut_snapshot {
-    uint64_t cut, made_ms, expires_ms, hold_ns;
+struct db_snapshot_meta {
+    uint64_t id, created_ms, expires_ms, freeze_ns;
     uint16_t node;
     uint64_t job; /* that made it for itself; 0: none */
     uint32_t parts;
     struct bytes part; /* CUT_PART bytes each */
-    struct bytes in;   /* CUT_IN bytes each */
+    struct bytes committed_txns;   /* CUT_IN bytes each */
 };
-#define CUT_PART 16
-#define CUT_IN   16
-struct cut_snapshot_part {
+#define DB_SNAPSHOT_PART_BYTES 16
+#define DB_SNAPSHOT_TXN_ID_BYTES   16
+struct db_snapshot_meta_part {
     uint32_t group;
     uint16_t slot_lo, slot_hi;
     uint64_t position;
 };
-void cut_part_put(struct buf *out, const struct cut_snapshot_part *p);
-struct cut_snapshot_part cut_part_get(const struct cut_snapshot *s, uint32_t i);
-void cut_snapshot_put(struct buf *out, const struct cut_snapshot *s);
-bool cut_snapshot_get(struct bytes in, struct cut_snapshot *s); /* false: malformed. Borrows */
+void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p);
+struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i);
+void db_snapshot_meta_put(struct buf *out, const struct db_snapshot_meta *s);
+bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s); /* false: malformed. Borrows */
 
 /* An id as people see it: 16 hexadecimal digits. */
-#define CUT_NAME 16
-void cut_name_put(char name[CUT_NAME + 1], uint64_t cut);
-bool cut_name_get(struct bytes name, uint64_t *cut);
+#define DB_SNAPSHOT_NAME_BYTES 16
+void db_snapshot_name_put(char name[DB_SNAPSHOT_NAME_BYTES + 1], uint64_t id);
+bool db_snapshot_name_get(struct bytes name, uint64_t *id);
 
 /* Does over a view of a group's part of a cut what transactions that are in it have yet to do:
  * those of its prepared records whose ids are in `in` (of a row, above). False: the view missed. */
-bool cut_overlay(struct view *v, struct bytes in);
+bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns);
 
 /* ---- what a snapshot holds, key by key ---- */
 
-struct cut_reading {
+struct db_snapshot_read_options {
     uint64_t count;   /* keys to look at */
     size_t bytes_max; /* of records, before the last one */
     size_t value_max; /* bytes of one value: a larger one ends the reading as too large */
     bool no_values;
     bool dumps; /* values as Redis has them; of what is too large only the key */
     /* what is wanted; NULL: all */
-    bool (*wants)(void *ctx, struct bytes key, uint8_t type);
+    bool (*filter)(void *ctx, struct bytes key, uint8_t type);
     void *ctx;
 };
-enum cut_read { CUT_READ, CUT_READ_TOO_LARGE, CUT_READ_MISSED };
+enum db_snapshot_read_result { DB_SNAPSHOT_READ_OK, DB_SNAPSHOT_READ_TOO_LARGE, DB_SNAPSHOT_READ_MISSED };
 /* Appends records of keys from *place on, up to the end of slot_end - 1: type:1, key blob, and if
  * values are wanted: of a string its bytes as a blob; of a collection the count (LEB128) of items,
  * and each as a blob: of a hash names and values by turns, of a sorted set members and scores (an
  * IEEE double), of a stream ids as text and fields and values as blobs. *place: where to go on;
  * CUT_PLACE_END: nowhere. Keys of one place (redis/command/scan.h) are never divided. */
-enum cut_read cut_read(struct view *v, uint64_t *place, uint16_t slot_end,
-                       const struct cut_reading *what, struct buf *records);
-#define CUT_PLACE_END UINT64_MAX
+enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, uint16_t slot_end,
+                       const struct db_snapshot_read_options *options, struct buf *records);
+#define DB_SNAPSHOT_CURSOR_END UINT64_MAX
 /* Takes one record. value: a string's; else items. False: the end. */
-struct cut_record {
+struct db_snapshot_record {
     uint8_t type; /* enum object_type */
     struct bytes key, value;
     uint64_t items;
     struct reader item; /* reader_blob gives them */
 };
-bool cut_record_next(struct reader *r, bool no_values, struct cut_record *out);
+bool db_snapshot_record_next(struct reader *r, bool no_values, struct db_snapshot_record *out);
 
 /* With `dumps` a record is: key blob, when it expires (LEB128, plus one; 0: never), and type and
  * value as one blob (redis/types/dump.h), which is empty if that is too large: then it comes in parts. */
-struct cut_dump {
+struct db_snapshot_dump {
     struct bytes key, dump;
     int64_t expire_ms; /* -1: never */
 };
-bool cut_dump_next(struct reader *r, struct cut_dump *out);
+bool db_snapshot_dump_next(struct reader *r, struct db_snapshot_dump *out);
 /* A part of one key's. Of a key that is not there: nothing. */
 struct dump_part;
-enum cut_read cut_read_part(struct view *v, struct bytes key, struct dump_part *part,
+enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key, struct dump_part *part,
                             struct buf *out);
 
 #endif

@@ -17,17 +17,17 @@
 /* ---- what is prepared ---- */
 
 struct prepared {
-    struct bytes in;
+    struct bytes committed_txns;
     struct buf effects; /* blobs */
 };
 
-static bool is_among(struct bytes in, struct txn_id id)
+static bool is_among(struct bytes ids, struct txn_id id)
 {
-    struct reader r = reader_of(in);
+    struct reader r = reader_of(ids);
     bool found = false;
-    while (reader_left(&r) && !found) {
+    while (reader_remaining(&r) && !found) {
         uint64_t who = reader_u64(&r), seq = reader_u64(&r);
-        found = who == id.who && seq == id.seq;
+        found = who == id.coordinator && seq == id.seq;
     }
     return found;
 }
@@ -38,22 +38,22 @@ static bool prepared_row(void *ctx, struct bytes key, struct bytes value)
     struct txn_id id;
     struct txn_record r;
     if (txn_row_id(key, &id) && txn_record_get(value, &r) && r.state == TXN_PREPARED &&
-        is_among(p->in, id))
+        is_among(p->committed_txns, id))
         buf_blob(&p->effects, r.effects);
     return true;
 }
 
 /* They hold locks, so their order is all one. */
-bool cut_overlay(struct view *v, struct bytes in)
+bool db_snapshot_apply_prepared(struct view *v, struct bytes committed_txns)
 {
-    struct prepared p = {.in = in};
+    struct prepared p = {.committed_txns = committed_txns};
     struct buf lo = {0}, hi = {0};
-    if (!in.size || MUTANT(MUTANT_CUT_OVERLAY)) return true;
+    if (!committed_txns.size || MUTANT(MUTANT_DB_SNAPSHOT_NO_OVERLAY)) return true;
     keys_kind(&lo, v->slot_lo, KEYS_TXN);
     keys_kind(&hi, v->slot_lo, KEYS_TXN + 1);
     (void)view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &p);
     struct reader r = reader_of(buf_bytes(&p.effects));
-    while (!v->missed && reader_left(&r)) (void)made_take(v, reader_blob(&r));
+    while (!v->missed && reader_remaining(&r)) (void)write_set_apply(v, reader_blob(&r));
     buf_deinit(&lo), buf_deinit(&hi), buf_deinit(&p.effects);
     return !v->missed;
 }
@@ -62,9 +62,9 @@ bool cut_overlay(struct view *v, struct bytes in)
 
 struct reading {
     struct view *view;
-    const struct cut_reading *what;
+    const struct db_snapshot_read_options *options;
     struct buf *records;
-    uint64_t visited, place, next;
+    uint64_t visited, cursor, next;
     bool too_large;
     size_t value_from; /* where the value under way begins */
     uint64_t items;
@@ -74,7 +74,7 @@ static bool put_one(struct reading *r, struct bytes item)
 {
     buf_blob(r->records, item);
     r->items++;
-    r->too_large |= r->records->size - r->value_from > r->what->value_max;
+    r->too_large |= r->records->size - r->value_from > r->options->value_max;
     return !r->too_large;
 }
 
@@ -84,7 +84,7 @@ static bool put_item(void *ctx, struct bytes name, struct bytes value)
     return put_one(r, name) && put_one(r, value);
 }
 
-static bool put_element(struct reading *r, uint8_t type, const struct elements_place *p)
+static bool put_element(struct reading *r, uint8_t type, const struct counted_map_cursor *p)
 {
     char id[2 * REPLY_I64_MAX + 4];
     uint8_t score[8];
@@ -108,10 +108,10 @@ static bool put_element(struct reading *r, uint8_t type, const struct elements_p
 static void put_elements(struct reading *r, const struct object *o)
 {
     struct collection c;
-    struct elements_place p;
-    collection_of(r->view, o, &c);
-    bool more = elements_at(&c.map[0], 0, &p);
-    while (more && put_element(r, o->type, &p)) more = elements_next(&c.map[0], &p);
+    struct counted_map_cursor p;
+    collection_open(r->view, o, &c);
+    bool more = counted_map_at(&c.map[0], 0, &p);
+    while (more && put_element(r, o->type, &p)) more = counted_map_next(&c.map[0], &p);
     collection_end(&c);
 }
 
@@ -121,7 +121,7 @@ static void put_items(struct reading *r, const struct object *o)
     if (fields_packed(o)) { /* as they are */
         buf_varint(records, 2 * o->count);
         buf_append_bytes(records, o->string);
-        r->too_large |= o->string.size > r->what->value_max;
+        r->too_large |= o->string.size > r->options->value_max;
         return;
     }
     r->records = &whole;
@@ -138,7 +138,7 @@ static void put_items(struct reading *r, const struct object *o)
 
 static void put_dump(struct reading *r, const struct object *o)
 {
-    struct dump_part part = {.most = r->what->value_max};
+    struct dump_part part = {.bytes_max = r->options->value_max};
     struct buf dump = {0};
     (void)dump_put(r->view, o, &part, &dump);
     if (part.next) buf_clear(&dump);
@@ -150,67 +150,67 @@ static void put_dump(struct reading *r, const struct object *o)
 
 static void put_record(struct reading *r, const struct object *o)
 {
-    if (r->what->dumps) return put_dump(r, o);
+    if (r->options->dumps) return put_dump(r, o);
     buf_u8(r->records, o->type);
     buf_blob(r->records, o->key);
-    if (r->what->no_values) return;
+    if (r->options->no_values) return;
     if (o->type == OBJECT_STRING) {
-        buf_varint(r->records, content_size(o));
-        (void)content_read(r->view, o, 0, content_size(o), r->records);
+        buf_varint(r->records, string_value_size(o));
+        (void)string_value_read(r->view, o, 0, string_value_size(o), r->records);
     } else {
         put_items(r, o);
     }
 }
 
-static bool read_key(void *ctx, uint64_t place, const struct object *o)
+static bool read_key(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct reading *r = ctx;
-    const struct cut_reading *what = r->what;
-    bool full = r->visited >= what->count || r->records->size >= what->bytes_max;
-    if (full && place != r->place) {
-        r->next = place;
+    const struct db_snapshot_read_options *options = r->options;
+    bool full = r->visited >= options->count || r->records->size >= options->bytes_max;
+    if (full && cursor != r->cursor) {
+        r->next = cursor;
         return false;
     }
     r->visited++;
-    r->place = place;
-    if (o->type != OBJECT_NONE && (!what->wants || what->wants(what->ctx, o->key, o->type)))
+    r->cursor = cursor;
+    if (o->type != OBJECT_NONE && (!options->filter || options->filter(options->ctx, o->key, o->type)))
         put_record(r, o);
     return !r->too_large && !r->view->missed;
 }
 
-enum cut_read cut_read(struct view *v, uint64_t *place, uint16_t slot_end,
-                       const struct cut_reading *what, struct buf *records)
+enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, uint16_t slot_end,
+                       const struct db_snapshot_read_options *options, struct buf *records)
 {
-    struct reading r = {.view = v, .what = what, .records = records, .next = CUT_PLACE_END};
-    bool whole = scan_slots(v, *place, slot_end, read_key, &r);
-    if (!whole) return CUT_READ_MISSED;
-    if (r.too_large) return CUT_READ_TOO_LARGE;
-    *place = r.next;
-    return CUT_READ;
+    struct reading r = {.view = v, .options = options, .records = records, .next = DB_SNAPSHOT_CURSOR_END};
+    bool whole = scan_slots(v, *cursor, slot_end, read_key, &r);
+    if (!whole) return DB_SNAPSHOT_READ_MISSED;
+    if (r.too_large) return DB_SNAPSHOT_READ_TOO_LARGE;
+    *cursor = r.next;
+    return DB_SNAPSHOT_READ_OK;
 }
 
-enum cut_read cut_read_part(struct view *v, struct bytes key, struct dump_part *part,
+enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key, struct dump_part *part,
                             struct buf *out)
 {
     struct object o;
     part->next = 0;
-    if (object_get(v, key, &o) != OBJECT_OK) return CUT_READ_MISSED;
-    return o.type == OBJECT_NONE || dump_put(v, &o, part, out) ? CUT_READ : CUT_READ_MISSED;
+    if (object_get(v, key, &o) != OBJECT_OK) return DB_SNAPSHOT_READ_MISSED;
+    return o.type == OBJECT_NONE || dump_put(v, &o, part, out) ? DB_SNAPSHOT_READ_OK : DB_SNAPSHOT_READ_MISSED;
 }
 
-bool cut_dump_next(struct reader *r, struct cut_dump *out)
+bool db_snapshot_dump_next(struct reader *r, struct db_snapshot_dump *out)
 {
-    if (!reader_left(r)) return false;
+    if (!reader_remaining(r)) return false;
     out->key = reader_blob(r);
     out->expire_ms = (int64_t)reader_varint(r) - 1;
     out->dump = reader_blob(r);
     return !r->bad;
 }
 
-bool cut_record_next(struct reader *r, bool no_values, struct cut_record *out)
+bool db_snapshot_record_next(struct reader *r, bool no_values, struct db_snapshot_record *out)
 {
-    if (!reader_left(r)) return false;
-    *out = (struct cut_record){.type = reader_u8(r)};
+    if (!reader_remaining(r)) return false;
+    *out = (struct db_snapshot_record){.type = reader_u8(r)};
     out->key = reader_blob(r);
     if (no_values) return !r->bad;
     if (out->type == OBJECT_STRING) {

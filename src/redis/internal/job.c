@@ -30,7 +30,7 @@ static bool fits32(const struct cmd_args *a, uint32_t i)
     return number_at(a, i) <= UINT32_MAX;
 }
 
-static bool job_is_there(struct view *v, uint64_t job)
+static bool job_exists(struct view *v, uint64_t job)
 {
     struct bytes row;
     return job_get(v, 'j', job, &row) == VIEW_FOUND;
@@ -47,7 +47,7 @@ static void reply_job(struct reply *out, uint64_t job)
 }
 
 /* The name is taken: by the same job, which was asked for twice, or by another one. */
-static void new_again(struct view *v, uint64_t job, const struct cmd_args *a, struct reply *out)
+static void reply_name_taken(struct view *v, uint64_t job, const struct cmd_args *a, struct reply *out)
 {
     struct bytes spec;
     if (job_get(v, 'd', job, &spec) == VIEW_MISS) return;
@@ -77,17 +77,17 @@ static bool trim(struct view *v, struct job_listing *l)
         for (uint32_t i = 0; i < l->count && ended > JOB_HISTORY_MAX; i++) {
             const struct job_head *h = &l->entry[i].head;
             if (!job_head_ended(h) || h->dropped == undropped) continue;
-            if (!job_forget(v, l->entry[i].job)) return false;
+            if (!job_delete(v, l->entry[i].job)) return false;
             ended--;
         }
     return true;
 }
 
 /* An id that no job has. 0: missed. */
-static uint64_t draw(struct view *v)
+static uint64_t random_job_id(struct view *v)
 {
     uint64_t job = 0;
-    while (!v->missed && (!job || job_is_there(v, job))) job = prng_u64(&v->random);
+    while (!v->missed && (!job || job_exists(v, job))) job = prng_u64(&v->random);
     return v->missed ? 0 : job;
 }
 
@@ -108,7 +108,7 @@ static void put_new(struct view *v, uint64_t job, const struct cmd_args *a)
 static void new_job(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_listing l;
-    uint64_t job = draw(v);
+    uint64_t job = random_job_id(v);
     if (job_list(v, &l)) {
         if (l.count - count_ended(&l) >= JOB_LIVE_MAX) {
             reply_errorf(out,
@@ -123,7 +123,7 @@ static void new_job(struct view *v, const struct cmd_args *a, struct reply *out)
     job_listing_free(&l);
 }
 
-static void job_new(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_new(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_spec spec;
     struct buf key = {0};
@@ -137,7 +137,7 @@ static void job_new(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_deinit(&key);
     if (found == VIEW_FOUND && !MUTANT(MUTANT_JOB_NAME_TWICE)) {
         struct reader r = reader_of(row);
-        new_again(v, reader_u64(&r), a, out);
+        reply_name_taken(v, reader_u64(&r), a, out);
     } else if (found != VIEW_MISS) {
         new_job(v, a, out);
     }
@@ -164,7 +164,7 @@ static bool put_rows(struct view *v, uint64_t job, const char *kinds, struct buf
     struct reader r = reader_of(row);
     buf_u64(out, reader_u64(&r));
     buf_u8(out, c == VIEW_FOUND);
-    buf_blob(out, reader_take(&r, reader_left(&r)));
+    buf_blob(out, reader_take(&r, reader_remaining(&r)));
     for (; *kinds; kinds++) {
         (void)job_get(v, (uint8_t)*kinds, job, &value);
         buf_blob(out, value);
@@ -173,28 +173,28 @@ static bool put_rows(struct view *v, uint64_t job, const char *kinds, struct buf
 }
 
 /* What was put, or nil: it was not there. */
-static void reply_rows(struct view *v, bool there, struct buf *rows, struct reply *out)
+static void reply_rows(struct view *v, bool exists, struct buf *rows, struct reply *out)
 {
-    if (there)
+    if (exists)
         reply_bulk(out, buf_bytes(rows));
     else if (!v->missed)
         reply_nil(out);
     buf_deinit(rows);
 }
 
-static void job_own(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_own(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t job = number_at(a, 3), last = last_epoch(v, job),
-             epoch = last + !(MUTANT(MUTANT_JOB_EPOCH_AGAIN) && last);
+             epoch = last + !(MUTANT(MUTANT_JOB_EPOCH_REUSED) && last);
     struct buf rows = {0}, row = {0};
     buf_u64(&rows, epoch);
-    bool there = put_rows(v, job, "dr", &rows);
-    if (there) {
+    bool exists = put_rows(v, job, "dr", &rows);
+    if (exists) {
         buf_u64(&row, epoch);
         job_put(v, 'e', job, buf_bytes(&row));
         buf_deinit(&row);
     }
-    reply_rows(v, there, &rows, out);
+    reply_rows(v, exists, &rows, out);
 }
 
 static bool is_later(const struct job_head *a, const struct job_head *b)
@@ -204,14 +204,14 @@ static bool is_later(const struct job_head *a, const struct job_head *b)
 
 /* The rule at the head of job/job_state.h, and J6: what follows an end says the same end, and that
  * less is left to be dropped. */
-static bool follows(const struct job_head *next, const struct job_head *now, uint64_t base_epoch,
+static bool follows(const struct job_head *next, const struct job_head *current, uint64_t base_epoch,
                     uint64_t base_revision)
 {
     bool base = MUTANT(MUTANT_JOB_BASE_IGNORED) ||
-                (now->epoch == base_epoch && now->revision == base_revision);
-    if (!is_later(next, now) || !(base || now->epoch == next->epoch)) return false;
-    return MUTANT(MUTANT_JOB_END_UNDONE) || !job_head_ended(now) ||
-           (next->phase == now->phase && next->dropped >= now->dropped);
+                (current->epoch == base_epoch && current->revision == base_revision);
+    if (!is_later(next, current) || !(base || current->epoch == next->epoch)) return false;
+    return MUTANT(MUTANT_JOB_RECORD_AFTER_END) || !job_head_ended(current) ||
+           (next->phase == current->phase && next->dropped >= current->dropped);
 }
 
 static bool is_same(const struct job_head *a, const struct job_head *b)
@@ -228,30 +228,30 @@ static void put_record(struct view *v, uint64_t job, const struct job_head *h, s
     buf_deinit(&row);
 }
 
-static void job_record(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_record(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t job = number_at(a, 3);
-    struct job_head next, now;
+    struct job_head next, current;
     if (!job_head_of(a->v[8], &next) || next.epoch != number_at(a, 4) ||
         next.revision != number_at(a, 5)) {
         reply_error(out, ERR_BAD);
         return;
     }
-    bool there = job_is_there(v, job);
-    (void)job_head(v, job, &now);
+    bool exists = job_exists(v, job);
+    (void)job_head(v, job, &current);
     if (v->missed) return;
-    if (!there) {
+    if (!exists) {
         reply_nil(out);
         return;
     }
-    bool same = is_same(&next, &now);
-    bool is = !same && follows(&next, &now, number_at(a, 6), number_at(a, 7));
-    if (is && next.phase == JOB_DONE && now.phase != JOB_DONE) {
+    bool same = is_same(&next, &current);
+    bool accepted = !same && follows(&next, &current, number_at(a, 6), number_at(a, 7));
+    if (accepted && next.phase == JOB_DONE && current.phase != JOB_DONE) {
         reply_error(out, "ERR only JOB-PUBLISH makes a job DONE");
         return;
     }
-    if (is) put_record(v, job, &next, a->v[8]);
-    reply_i64(out, is || same);
+    if (accepted) put_record(v, job, &next, a->v[8]);
+    reply_i64(out, accepted || same);
 }
 
 /* The last whole lines of what was there and what comes, as far as they fit. */
@@ -270,21 +270,21 @@ static void put_log(struct view *v, uint64_t job, struct bytes before, struct by
     buf_deinit(&log);
 }
 
-static void job_news(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_news(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t job = number_at(a, 3), epoch = number_at(a, 4);
-    struct job_news news;
+    struct job_progress progress_report;
     bool progress = bytes_equal(a->v[5], BYTES("p")), log = bytes_equal(a->v[5], BYTES("l"));
-    if (!(progress && job_news_get(a->v[6], &news)) && !(log && a->v[6].size <= JOB_LOG_MAX)) {
+    if (!(progress && job_progress_get(a->v[6], &progress_report)) && !(log && a->v[6].size <= JOB_LOG_MAX)) {
         reply_error(out, ERR_BAD);
         return;
     }
     uint64_t last = last_epoch(v, job);
     struct bytes before = {0};
-    bool there = job_is_there(v, job);
+    bool exists = job_exists(v, job);
     if (log) (void)job_get(v, 'l', job, &before);
     if (v->missed) return;
-    if (!there) {
+    if (!exists) {
         reply_nil(out);
         return;
     }
@@ -297,7 +297,7 @@ static void job_news(struct view *v, const struct cmd_args *a, struct reply *out
 
 /* Only losers' outputs go while a job's winners may be wanted; of a DONE job without INTO they are
  * the result. */
-static void job_clean(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_clean(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t job = number_at(a, 3), last = last_epoch(v, job);
     struct job_head head;
@@ -314,9 +314,9 @@ static void job_clean(struct view *v, const struct cmd_args *a, struct reply *ou
         reply_i64(out, 0);
         return;
     }
-    bool sound = job_spec_decode(row, &spec);
-    ASSERT(sound);
-    bool keeps = (head.phase == JOB_DONE && !spec.into && !MUTANT(MUTANT_JOB_WINNERS_GO)) ||
+    bool valid = job_spec_decode(row, &spec);
+    ASSERT(valid);
+    bool keeps = (head.phase == JOB_DONE && !spec.into && !MUTANT(MUTANT_JOB_CLEANUP_DROPS_RESULT)) ||
                  MUTANT(MUTANT_JOB_STAGING_STAYS);
     if (keeps || job_unstage_all(v, job)) reply_i64(out, 1);
 }
@@ -364,7 +364,7 @@ static void put_piece(struct view *v, const struct job_stage *s, uint32_t piece,
     buf_deinit(&key), buf_deinit(&row);
 }
 
-static void job_stage(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_stage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_stage s = stage_of(a);
     struct job_head head;
@@ -382,7 +382,7 @@ static void job_stage(struct view *v, const struct cmd_args *a, struct reply *ou
 }
 
 /* One by one: the attempt may still be sending, and what is trash must not be written again. */
-static void job_unstage(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_unstage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_stage s = stage_of(a);
     struct buf key = {0};
@@ -391,7 +391,7 @@ static void job_unstage(struct view *v, const struct cmd_args *a, struct reply *
         return;
     }
     uint32_t pieces = pieces_of(v, &s);
-    bool there = job_is_there(v, s.job);
+    bool exists = job_exists(v, s.job);
     if (v->missed) return;
     for (uint32_t i = 0; i < pieces; i++) {
         job_key_piece(&key, &s, i);
@@ -402,10 +402,10 @@ static void job_unstage(struct view *v, const struct cmd_args *a, struct reply *
         view_del(v, buf_bytes(&key));
     }
     buf_deinit(&key);
-    reply_i64(out, there);
+    reply_i64(out, exists);
 }
 
-static void job_staged(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_staged(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_stage s = stage_of(a);
     struct buf key = {0};
@@ -430,14 +430,14 @@ static void job_staged(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- the users' ---- */
 
-static void job_cancel(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_cancel(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t job = number_at(a, 3);
     struct job_head head;
-    bool there = job_is_there(v, job);
+    bool exists = job_exists(v, job);
     (void)job_head(v, job, &head);
     if (v->missed) return;
-    if (!there) {
+    if (!exists) {
         reply_nil(out);
         return;
     }
@@ -445,22 +445,22 @@ static void job_cancel(struct view *v, const struct cmd_args *a, struct reply *o
     reply_i64(out, !job_head_ended(&head));
 }
 
-static void job_forgotten(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_forget(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     uint64_t job = number_at(a, 3);
     struct job_head head;
-    bool there = job_is_there(v, job);
+    bool exists = job_exists(v, job);
     (void)job_head(v, job, &head);
     if (v->missed) return;
-    if (!there)
+    if (!exists)
         reply_nil(out);
     else if (!job_head_ended(&head))
         reply_i64(out, 0);
-    else if (job_forget(v, job))
+    else if (job_delete(v, job))
         reply_i64(out, 1);
 }
 
-static void job_live(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_live(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_listing l;
     struct buf row = {0};
@@ -498,7 +498,7 @@ static void put_entry(const struct job_listing *l, const struct job_entry *e, st
                                    .error = job_listing_text(l, e->error_at, e->error_size)});
 }
 
-static void job_listed(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_list(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct job_listing l;
     struct buf row = {0};
@@ -516,20 +516,20 @@ static void job_listed(struct view *v, const struct cmd_args *a, struct reply *o
     job_listing_free(&l);
 }
 
-static void job_got(struct view *v, const struct cmd_args *a, struct reply *out)
+static void cmd_get(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct buf key = {0}, rows = {0};
     struct bytes row;
     job_key_named(&key, a->v[3]);
-    bool there = view_get(v, buf_bytes(&key), &row) == VIEW_FOUND;
+    bool exists = view_get(v, buf_bytes(&key), &row) == VIEW_FOUND;
     buf_deinit(&key);
-    if (there) {
+    if (exists) {
         struct reader r = reader_of(row);
         uint64_t job = reader_u64(&r);
         buf_u64(&rows, job);
-        there = put_rows(v, job, "drpl", &rows);
+        exists = put_rows(v, job, "drpl", &rows);
     }
-    reply_rows(v, there, &rows, out);
+    reply_rows(v, exists, &rows, out);
 }
 
 /* ---- JOB-PUBLISH ---- */
@@ -538,11 +538,11 @@ static bool publish_fits(const struct cmd_args *a, struct reply *out)
 {
     size_t bytes = 0, keys = (a->count - PUBLISH_FIRST) / 2;
     for (uint32_t i = PUBLISH_FIRST; i < a->count; i++) {
-        size_t most = (i - PUBLISH_FIRST) % 2 ? COMMAND_VALUE_MAX : COMMAND_KEY_MAX;
+        size_t limit = (i - PUBLISH_FIRST) % 2 ? COMMAND_VALUE_MAX : COMMAND_KEY_MAX;
         bytes += a->v[i].size;
-        if (a->v[i].size <= most) continue;
+        if (a->v[i].size <= limit) continue;
         reply_errorf(out, "ERR the job gives a %s of %zu bytes; the limit is %zu",
-                     most == COMMAND_KEY_MAX ? "key" : "value", a->v[i].size, most);
+                     limit == COMMAND_KEY_MAX ? "key" : "value", a->v[i].size, limit);
         return false;
     }
     bool fits = keys <= JOB_PUBLISH_KEYS && bytes <= JOB_PUBLISH_BYTES;
@@ -559,35 +559,35 @@ static bool publish_key(struct view *v, struct bytes key, struct bytes value)
 {
     struct object o;
     if (object_get(v, key, &o) == OBJECT_MISSED) return false;
-    content_put(v, &o, value, -1);
+    string_value_put(v, &o, value, -1);
     return true;
 }
 
 /* J4. */
 void job_publish(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct job_head next, now;
-    bool sound = a->count % 2 == 0 && are_numbers(a, 2, 5) && job_head_of(a->v[5], &next) &&
+    struct job_head next, current;
+    bool valid = a->count % 2 == 0 && are_numbers(a, 2, 5) && job_head_of(a->v[5], &next) &&
                  next.epoch == number_at(a, 3) && next.revision == number_at(a, 4) + 1 &&
                  next.phase == JOB_DONE;
-    if (!sound) {
+    if (!valid) {
         reply_error(out, ERR_BAD);
         return;
     }
     uint64_t job = number_at(a, 2);
-    if (!publish_fits(a, out) || job_head(v, job, &now) == VIEW_MISS) return;
-    bool due = MUTANT(MUTANT_JOB_PUBLISH_BLIND) ||
-               (now.epoch == next.epoch && now.revision + 1 == next.revision &&
-                now.phase == JOB_COMMITTING);
+    if (!publish_fits(a, out) || job_head(v, job, &current) == VIEW_MISS) return;
+    bool due = MUTANT(MUTANT_JOB_PUBLISH_UNCHECKED) ||
+               (current.epoch == next.epoch && current.revision + 1 == next.revision &&
+                current.phase == JOB_COMMITTING);
     for (uint32_t i = PUBLISH_FIRST; due && i < a->count; i += 2)
         if (!publish_key(v, a->v[i], a->v[i + 1])) return;
     if (due) put_record(v, job, &next, a->v[5]);
-    reply_i64(out, due || is_same(&next, &now));
+    reply_i64(out, due || is_same(&next, &current));
 }
 
 /* ---- the table ---- */
 
-struct word { /* the third word of a command */
+struct subcommand { /* the third word of a command */
     const char *name;
     bool writes;
     uint8_t count;    /* of arguments, the first three words included */
@@ -595,20 +595,20 @@ struct word { /* the third word of a command */
     cmd_fn *fn;
 };
 
-static const struct word words[] = {
-    {"new", true, 5, 0, 0, job_new},          {"own", true, 4, 3, 4, job_own},
-    {"record", true, 9, 3, 8, job_record},    {"news", true, 7, 3, 5, job_news},
-    {"stage", true, 9, 3, 8, job_stage},      {"unstage", true, 7, 3, 7, job_unstage},
-    {"clean", true, 5, 3, 5, job_clean},      {"cancel", true, 4, 3, 4, job_cancel},
-    {"forget", true, 4, 3, 4, job_forgotten}, {"live", false, 3, 0, 0, job_live},
-    {"list", false, 3, 0, 0, job_listed},     {"get", false, 4, 0, 0, job_got},
-    {"staged", false, 8, 3, 8, job_staged},
+static const struct subcommand subcommands[] = {
+    {"new", true, 5, 0, 0, cmd_new},          {"own", true, 4, 3, 4, cmd_own},
+    {"record", true, 9, 3, 8, cmd_record},    {"news", true, 7, 3, 5, cmd_news},
+    {"stage", true, 9, 3, 8, cmd_stage},      {"unstage", true, 7, 3, 7, cmd_unstage},
+    {"clean", true, 5, 3, 5, cmd_clean},      {"cancel", true, 4, 3, 4, cmd_cancel},
+    {"forget", true, 4, 3, 4, cmd_forget}, {"live", false, 3, 0, 0, cmd_live},
+    {"list", false, 3, 0, 0, cmd_list},     {"get", false, 4, 0, 0, cmd_get},
+    {"staged", false, 8, 3, 8, cmd_staged},
 };
 
 static void run(struct view *v, const struct cmd_args *a, bool writes, struct reply *out)
 {
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-        const struct word *w = &words[i];
+    for (size_t i = 0; i < sizeof subcommands / sizeof *subcommands; i++) {
+        const struct subcommand *w = &subcommands[i];
         if (w->writes != writes || !arg_is(a, 2, w->name)) continue;
         if (a->count != w->count || !are_numbers(a, w->from, w->to)) break;
         w->fn(v, a, out);
@@ -627,7 +627,7 @@ static void job_read(struct view *v, const struct cmd_args *a, struct reply *out
     run(v, a, false, out);
 }
 
-bool job_row(const struct command *c, const struct cmd_args *a, struct buf *out)
+bool job_row_key(const struct command *c, const struct cmd_args *a, struct buf *out)
 {
     uint32_t at = c->fn == job_publish ? 2 : 3;
     bool is = c->fn == job_publish ||
@@ -637,17 +637,17 @@ bool job_row(const struct command *c, const struct cmd_args *a, struct buf *out)
     return true;
 }
 
-bool job_begins(const struct command *c, const struct cmd_args *a)
+bool job_wakes_owner(const struct command *c, const struct cmd_args *a)
 {
     return c->fn == job_write && (arg_is(a, 2, "new") || arg_is(a, 2, "cancel"));
 }
 
-bool job_takes_room(const struct command *c, const struct cmd_args *a)
+bool job_needs_disk_space(const struct command *c, const struct cmd_args *a)
 {
     return c->fn == job_write && (arg_is(a, 2, "new") || arg_is(a, 2, "stage"));
 }
 
-bool job_is(const struct command *c)
+bool job_is_internal_command(const struct command *c)
 {
     return c->fn == job_write || c->fn == job_read || c->fn == job_publish;
 }
@@ -655,7 +655,7 @@ bool job_is(const struct command *c)
 #define JOB(name, arity, flags, first, last, step, fn, summary)                                    \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), first, last, step,            \
-            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, ""                       \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, ""                       \
     }
 
 const struct command job_commands[] = {

@@ -74,7 +74,7 @@
 cmd_fn job_publish;
 
 /* The rows of a job that 'p' holds: how far the owner saw it to be. */
-struct job_news {
+struct job_progress {
     uint64_t epoch;
     uint16_t node;  /* the owner */
     uint64_t at_ms; /* wall clock of the owner */
@@ -82,8 +82,8 @@ struct job_news {
     uint32_t maps, maps_done, reduces, reduces_done, running, failures;
     uint64_t spent_ms, records, bytes; /* of what is done and of what runs */
 };
-void job_news_put(struct buf *out, const struct job_news *news);
-bool job_news_get(struct bytes in, struct job_news *news); /* false: malformed, or nothing */
+void job_progress_put(struct buf *out, const struct job_progress *progress);
+bool job_progress_get(struct bytes in, struct job_progress *progress); /* false: malformed, or nothing */
 
 /* For JOB-READ LIST. No record yet: SUBMITTED, zeros. */
 struct job_summary {
@@ -99,7 +99,7 @@ bool job_summary_get(struct bytes in, struct job_summary *s);
 struct job_rows { /* what GET gives; borrowed */
     uint64_t job, submitted_ms;
     bool cancelled;
-    struct bytes name, spec, record, news, log;
+    struct bytes name, spec, record, progress, log;
 };
 bool job_rows_get(struct bytes in, struct job_rows *r);
 struct job_owned { /* what OWN gives; borrowed */
@@ -111,12 +111,12 @@ bool job_owned_get(struct bytes in, struct job_owned *o);
 
 /* The key of the row ('h') that says which record there is, if the command may change that: a
  * transaction that publishes locks it. False: it may not. */
-bool job_row(const struct command *c, const struct cmd_args *a, struct buf *out);
+bool job_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
 /* Is it a NEW or a CANCEL, which the owner of jobs is to look at? */
-bool job_begins(const struct command *c, const struct cmd_args *a);
+bool job_wakes_owner(const struct command *c, const struct cmd_args *a);
 /* Does it take room on the disk (CMD_DENYOOM, of some of the commands that are one)? */
-bool job_takes_room(const struct command *c, const struct cmd_args *a);
+bool job_needs_disk_space(const struct command *c, const struct cmd_args *a);
 /* Is it one of the commands above? */
-bool job_is(const struct command *c);
+bool job_is_internal_command(const struct command *c);
 
 #endif

@@ -7,13 +7,13 @@
 #include <stdlib.h>
 
 #define HEAD_VERSION 1
-#define NEWS_VERSION 1
+#define PROGRESS_VERSION 1
 
 /* ---- as bytes ---- */
 
-static bool taken(const struct reader *r)
+static bool fully_read(const struct reader *r)
 {
-    return !r->bad && reader_left(r) == 0;
+    return !r->bad && reader_remaining(r) == 0;
 }
 
 static bool flag(struct reader *r)
@@ -58,7 +58,7 @@ bool job_head_get(struct bytes in, struct job_head *h)
     h->maps_done = (uint32_t)reader_bounded(&r, h->maps);
     h->reduces = (uint32_t)reader_bounded(&r, JOB_TASKS_MAX);
     h->reduces_done = (uint32_t)reader_bounded(&r, h->reduces);
-    h->error = reader_take(&r, reader_left(&r));
+    h->error = reader_take(&r, reader_remaining(&r));
     return !r.bad && version == HEAD_VERSION && h->error.size <= JOB_ERROR_MAX;
 }
 
@@ -79,42 +79,42 @@ bool job_head_of(struct bytes record, struct job_head *h)
     return true;
 }
 
-void job_news_put(struct buf *out, const struct job_news *news)
+void job_progress_put(struct buf *out, const struct job_progress *progress)
 {
-    buf_u8(out, NEWS_VERSION);
-    buf_u64(out, news->epoch);
-    buf_u16(out, news->node);
-    buf_u64(out, news->at_ms);
-    buf_u8(out, news->phase);
-    buf_u32(out, news->maps);
-    buf_u32(out, news->maps_done);
-    buf_u32(out, news->reduces);
-    buf_u32(out, news->reduces_done);
-    buf_u32(out, news->running);
-    buf_u32(out, news->failures);
-    buf_u64(out, news->spent_ms);
-    buf_u64(out, news->records);
-    buf_u64(out, news->bytes);
+    buf_u8(out, PROGRESS_VERSION);
+    buf_u64(out, progress->epoch);
+    buf_u16(out, progress->node);
+    buf_u64(out, progress->at_ms);
+    buf_u8(out, progress->phase);
+    buf_u32(out, progress->maps);
+    buf_u32(out, progress->maps_done);
+    buf_u32(out, progress->reduces);
+    buf_u32(out, progress->reduces_done);
+    buf_u32(out, progress->running);
+    buf_u32(out, progress->failures);
+    buf_u64(out, progress->spent_ms);
+    buf_u64(out, progress->records);
+    buf_u64(out, progress->bytes);
 }
 
-bool job_news_get(struct bytes in, struct job_news *news)
+bool job_progress_get(struct bytes in, struct job_progress *progress)
 {
     struct reader r = reader_of(in);
     uint8_t version = reader_u8(&r);
-    *news = (struct job_news){.epoch = reader_u64(&r)};
-    news->node = reader_u16(&r);
-    news->at_ms = reader_u64(&r);
-    news->phase = phase(&r);
-    news->maps = reader_u32(&r);
-    news->maps_done = reader_u32(&r);
-    news->reduces = reader_u32(&r);
-    news->reduces_done = reader_u32(&r);
-    news->running = reader_u32(&r);
-    news->failures = reader_u32(&r);
-    news->spent_ms = reader_u64(&r);
-    news->records = reader_u64(&r);
-    news->bytes = reader_u64(&r);
-    return taken(&r) && version == NEWS_VERSION;
+    *progress = (struct job_progress){.epoch = reader_u64(&r)};
+    progress->node = reader_u16(&r);
+    progress->at_ms = reader_u64(&r);
+    progress->phase = phase(&r);
+    progress->maps = reader_u32(&r);
+    progress->maps_done = reader_u32(&r);
+    progress->reduces = reader_u32(&r);
+    progress->reduces_done = reader_u32(&r);
+    progress->running = reader_u32(&r);
+    progress->failures = reader_u32(&r);
+    progress->spent_ms = reader_u64(&r);
+    progress->records = reader_u64(&r);
+    progress->bytes = reader_u64(&r);
+    return fully_read(&r) && version == PROGRESS_VERSION;
 }
 
 void job_summary_put(struct buf *out, const struct job_summary *s)
@@ -146,7 +146,7 @@ bool job_summary_get(struct bytes in, struct job_summary *s)
     s->reduces_done = reader_u32(&r);
     s->name = reader_blob(&r);
     s->error = reader_blob(&r);
-    return taken(&r);
+    return fully_read(&r);
 }
 
 bool job_rows_get(struct bytes in, struct job_rows *rows)
@@ -158,9 +158,9 @@ bool job_rows_get(struct bytes in, struct job_rows *rows)
     rows->name = reader_blob(&r);
     rows->spec = reader_blob(&r);
     rows->record = reader_blob(&r);
-    rows->news = reader_blob(&r);
+    rows->progress = reader_blob(&r);
     rows->log = reader_blob(&r);
-    return taken(&r);
+    return fully_read(&r);
 }
 
 bool job_owned_get(struct bytes in, struct job_owned *o)
@@ -172,7 +172,7 @@ bool job_owned_get(struct bytes in, struct job_owned *o)
     o->name = reader_blob(&r);
     o->spec = reader_blob(&r);
     o->record = reader_blob(&r);
-    return taken(&r);
+    return fully_read(&r);
 }
 
 /* ---- keys ---- */
@@ -262,13 +262,13 @@ enum view_result job_head(struct view *v, uint64_t job, struct job_head *h)
     *h = (struct job_head){.phase = JOB_SUBMITTED};
     enum view_result found = job_get(v, 'h', job, &value);
     if (found == VIEW_FOUND) {
-        bool sound = job_head_get(value, h);
-        ASSERT(sound);
+        bool valid = job_head_get(value, h);
+        ASSERT(valid);
     }
     return found;
 }
 
-bool job_uses(struct view *v, uint64_t job, uint64_t snapshot)
+bool job_uses_snapshot(struct view *v, uint64_t job, uint64_t snapshot)
 {
     struct job_record_head r;
     struct job_head h;
@@ -307,7 +307,7 @@ bool job_unstage_all(struct view *v, uint64_t job)
     struct buf keys = {0}, prefix = {0};
     if (staged_keys(v, job, &keys) && keys.size) {
         struct reader r = reader_of(buf_bytes(&keys));
-        while (reader_left(&r)) view_del(v, reader_blob(&r));
+        while (reader_remaining(&r)) view_del(v, reader_blob(&r));
         job_key(&prefix, 's', job);
         view_trash(v, buf_bytes(&prefix));
     }
@@ -315,7 +315,7 @@ bool job_unstage_all(struct view *v, uint64_t job)
     return !v->missed;
 }
 
-bool job_forget(struct view *v, uint64_t job)
+bool job_delete(struct view *v, uint64_t job)
 {
     static const char kinds[] = "jdehrcpl";
     struct buf key = {0};
@@ -323,7 +323,7 @@ bool job_forget(struct view *v, uint64_t job)
     if (job_get(v, 'j', job, &value) == VIEW_FOUND) {
         struct reader r = reader_of(value);
         (void)reader_u64(&r);
-        job_key_named(&key, reader_take(&r, reader_left(&r)));
+        job_key_named(&key, reader_take(&r, reader_remaining(&r)));
     }
     if (!v->missed && (MUTANT(MUTANT_JOB_FORGET_PART) || job_unstage_all(v, job))) {
         if (key.size) view_del(v, buf_bytes(&key));
@@ -346,7 +346,7 @@ static bool each_job(void *ctx, struct bytes key, struct bytes value)
     struct job_entry *e = &l->entry[l->count++];
     *e = (struct job_entry){.job = be64_get(key.data + KEY_JOB), .submitted_ms = reader_u64(&r)};
     e->name_at = l->text.size;
-    e->name_size = reader_left(&r);
+    e->name_size = reader_remaining(&r);
     buf_append_bytes(&l->text, reader_take(&r, e->name_size));
     return true;
 }
@@ -371,8 +371,8 @@ static bool each_head(void *ctx, struct bytes key, struct bytes value)
 {
     struct job_listing *l = ctx;
     struct job_entry *e = entry_of(l, key);
-    bool sound = job_head_get(value, &e->head);
-    ASSERT(sound);
+    bool valid = job_head_get(value, &e->head);
+    ASSERT(valid);
     e->error_at = l->text.size;
     e->error_size = e->head.error.size;
     buf_append_bytes(&l->text, e->head.error);

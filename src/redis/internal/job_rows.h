@@ -42,7 +42,7 @@ enum view_result job_head(struct view *v, uint64_t job, struct job_head *h);
 
 /* May the job want this snapshot, which was made for it? Once it does not, it never will. True too
  * if it missed. */
-bool job_uses(struct view *v, uint64_t job, uint64_t snapshot);
+bool job_uses_snapshot(struct view *v, uint64_t job, uint64_t snapshot);
 
 /* All jobs, from rows that are small. */
 struct job_entry {
@@ -68,6 +68,6 @@ static inline struct bytes job_listing_text(const struct job_listing *l, size_t 
 /* What is staged of a job is gone. False: missed, and nothing was done. */
 bool job_unstage_all(struct view *v, uint64_t job);
 /* All its rows go. False: missed, and nothing was done. */
-bool job_forget(struct view *v, uint64_t job);
+bool job_delete(struct view *v, uint64_t job);
 
 #endif

@@ -14,29 +14,29 @@
 #include "shard/remote_rows.h"
 
 #define ERR_BAD      "ERR not what nodes send each other of a transaction"
-#define ANSWER_MAX   (8u << 20) /* bytes of rows in an answer, before the last one */
+#define REPLY_BYTES_MAX   (8u << 20) /* bytes of rows in an answer, before the last one */
 #define RECORD_SPARE 4096       /* effects of a decision, beyond those of what was prepared */
 
 /* ---- as bytes ---- */
 
 void txn_put_id(struct buf *out, struct txn_id id)
 {
-    buf_u64(out, id.who);
+    buf_u64(out, id.coordinator);
     buf_u64(out, id.seq);
 }
 
 bool txn_get_id(struct bytes in, struct txn_id *id)
 {
     struct reader r = reader_of(in);
-    id->who = reader_u64(&r);
+    id->coordinator = reader_u64(&r);
     id->seq = reader_u64(&r);
-    return !r.bad && reader_left(&r) == 0;
+    return !r.bad && reader_remaining(&r) == 0;
 }
 
 bool txn_row_id(struct bytes key, struct txn_id *id)
 {
     if (key.size != KEYS_TXN_HEAD + 16 || key.data[2] != KEYS_TXN) return false;
-    id->who = be64_get(key.data + KEYS_TXN_HEAD);
+    id->coordinator = be64_get(key.data + KEYS_TXN_HEAD);
     id->seq = be64_get(key.data + KEYS_TXN_HEAD + 8);
     return true;
 }
@@ -45,7 +45,7 @@ void txn_record_put(struct buf *out, const struct txn_record *r)
 {
     buf_u8(out, r->state);
     buf_u64(out, r->start);
-    buf_u32(out, r->anchor);
+    buf_u32(out, r->primary);
     buf_varint(out, r->count);
     buf_append_bytes(out, r->groups);
     if (r->state != TXN_PREPARED) return;
@@ -58,7 +58,7 @@ bool txn_record_get(struct bytes in, struct txn_record *r)
     struct reader at = reader_of(in);
     *r = (struct txn_record){.state = reader_u8(&at)};
     r->start = reader_u64(&at);
-    r->anchor = reader_u32(&at);
+    r->primary = reader_u32(&at);
     uint64_t count = reader_varint(&at);
     if (at.bad || count == 0 || count > SLOT_COUNT) return false;
     r->count = (uint32_t)count;
@@ -69,7 +69,7 @@ bool txn_record_get(struct bytes in, struct txn_record *r)
     } else if (r->state != TXN_DECIDED) {
         return false;
     }
-    return !at.bad && reader_left(&at) == 0 && locks_items_sound(r->items);
+    return !at.bad && reader_remaining(&at) == 0 && locks_items_valid(r->items);
 }
 
 /* ---- the commands, as arguments ---- */
@@ -95,21 +95,21 @@ static struct lock_owner *owner_of(struct view *v, const struct cmd_args *a)
 
 /* G1: the open owner that was given this token, by this leader: no two leaderships give the same.
  */
-static struct lock_owner *session(const struct locks *l, struct txn_id id, uint64_t token)
+static struct lock_owner *open_owner(const struct lock_table *l, struct txn_id id, uint64_t token)
 {
     struct lock_owner *o = l ? locks_find(l, id) : NULL;
-    if (MUTANT(MUTANT_TXN_TOKEN)) return o && o->state == LOCK_OPEN ? o : NULL;
+    if (MUTANT(MUTANT_TXN_TOKEN_UNCHECKED)) return o && o->state == LOCK_OPEN ? o : NULL;
     return o && o->state == LOCK_OPEN && o->token == token ? o : NULL;
 }
 
-static struct lock_owner *session_of(struct view *v, const struct cmd_args *a)
+static struct lock_owner *open_owner_of(struct view *v, const struct cmd_args *a)
 {
-    return session(v->locks, id_of(a), number_of(a->v[3]));
+    return open_owner(v->locks, id_of(a), number_of(a->v[3]));
 }
 
 static void row_key(const struct view *v, struct txn_id id, struct buf *out)
 {
-    keys_txn(out, v->slot_lo, id.who, id.seq);
+    keys_txn(out, v->slot_lo, id.coordinator, id.seq);
 }
 
 static void row_put(struct view *v, struct txn_id id, struct bytes record)
@@ -129,7 +129,7 @@ static void row_del(struct view *v, struct txn_id id)
 }
 
 /* What is said of it waits until it is chosen: to read the row is to have seen it (G6). */
-static void row_see(struct view *v, struct txn_id id)
+static void depend_on_row(struct view *v, struct txn_id id)
 {
     struct buf key = {0};
     struct bytes record;
@@ -150,14 +150,14 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
 {
     struct reading *r = ctx;
     struct buf meta = {0};
-    if (r->out->size > ANSWER_MAX) return; /* what is not there is asked for */
+    if (r->out->size > REPLY_BYTES_MAX) return; /* what is not there is asked for */
     if (mode == LOCK_RECORD)
         buf_append_bytes(&meta, key);
     else
         keys_meta(&meta, slot_of(key), r->v->db, key);
     if (!r->failed)
         r->failed =
-            !rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false, TXN_ROWS, r->out);
+            !remote_rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out);
     buf_deinit(&meta);
 }
 
@@ -165,40 +165,40 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
     uint64_t token = number_of(a->v[4]);
-    struct buf answer = {0};
-    struct reading r = {v, &answer, false};
+    struct buf payload = {0};
+    struct reading r = {v, &payload, false};
     if (!o || o->state != LOCK_OPEN || (token && o->token != token)) {
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!locks_items_sound(a->v[9])) {
+    if (!locks_items_valid(a->v[9])) {
         reply_error(out, ERR_BAD);
         return;
     }
     if (!o->since_ms) o->since_ms = v->now_ms;
     v->locking = true;
-    if (a->v[8].size && !multi_unchanged(v, a->v[8])) {
+    if (a->v[8].size && !multi_watches_unchanged(v, a->v[8])) {
         if (!v->missed) reply_nil(out);
         return;
     }
-    buf_u64(&answer, o->token);
-    buf_u64(&answer, (uint64_t)v->now_ms);
-    buf_u64(&answer, v->locks->newest);
-    if (walk_is_page(a->v[5]))
-        r.failed = !walk_page(v, a->v[5], &answer);
+    buf_u64(&payload, o->token);
+    buf_u64(&payload, (uint64_t)v->now_ms);
+    buf_u64(&payload, v->locks->newest);
+    if (scan_txn_is_page(a->v[5]))
+        r.failed = !scan_txn_build_page(v, a->v[5], &payload);
     else if (a->v[5].size)
         r.failed =
-            !rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
-                         TXN_ROWS < v->effects_max / 2 ? TXN_ROWS : v->effects_max / 2, &answer);
+            !remote_rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
+                         TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES : v->effects_max / 2, &payload);
     else
         locks_items(a->v[9], read_item, &r);
-    if (!r.failed) reply_bulk(out, buf_bytes(&answer));
-    buf_deinit(&answer);
+    if (!r.failed) reply_bulk(out, buf_bytes(&payload));
+    buf_deinit(&payload);
 }
 
-void txn_holds(struct view *v, const struct cmd_args *a, struct reply *out)
+void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (session_of(v, a))
+    if (open_owner_of(v, a))
         reply_ok(out);
     else
         reply_error(out, TXN_LOST);
@@ -206,34 +206,34 @@ void txn_holds(struct view *v, const struct cmd_args *a, struct reply *out)
 
 static void txn_stage(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (!session_of(v, a))
+    if (!open_owner_of(v, a))
         reply_error(out, TXN_LOST);
-    else if (!stage_rows(v, a->v[4], a->v[5], a->v[6], out))
+    else if (!staged_copy_write_rows(v, a->v[4], a->v[5], a->v[6], out))
         reply_error(out, ERR_BAD);
 }
 
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    if (!session_of(v, a)) {
+    if (!open_owner_of(v, a)) {
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!made_sound(a->v[4])) {
+    if (!write_set_valid(a->v[4])) {
         reply_error(out, ERR_BAD);
         return;
     }
-    (void)made_take(v, a->v[4]);
+    (void)write_set_apply(v, a->v[4]);
     reply_ok(out);
 }
 
 void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct txn_record r;
-    if (!session_of(v, a)) {
+    if (!open_owner_of(v, a)) {
         reply_error(out, TXN_LOST);
         return;
     }
-    if (!txn_record_get(a->v[4], &r) || r.state != TXN_PREPARED || !made_sound(r.effects)) {
+    if (!txn_record_get(a->v[4], &r) || r.state != TXN_PREPARED || !write_set_valid(r.effects)) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -241,7 +241,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
         v->refused = VIEW_EFFECTS_TOO_LARGE;
         return;
     }
-    if (v->objids_exhausted && made_needs_objids(r.effects)) {
+    if (v->objids_exhausted && write_set_needs_objids(r.effects)) {
         v->refused = VIEW_NO_OBJIDS;
         return;
     }
@@ -253,7 +253,7 @@ void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 static void commit_effects(struct view *v, struct bytes effects)
 {
     v->objids_exhausted = false;
-    (void)made_take(v, effects);
+    (void)write_set_apply(v, effects);
 }
 
 /* Only what is prepared here can be committed here, and only once. */
@@ -262,11 +262,11 @@ void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out)
     struct lock_owner *o = owner_of(v, a);
     struct txn_record r;
     struct buf record = {0};
-    row_see(v, id_of(a));
+    depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (o && o->state == LOCK_PREPARED) {
-        bool sound = txn_record_get(o->record, &r);
-        ASSERT(sound);
+        bool valid = txn_record_get(o->record, &r);
+        ASSERT(valid);
         struct txn_record decided = r;
         decided.state = TXN_DECIDED;
         txn_record_put(&record, &decided);
@@ -282,15 +282,15 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
     struct lock_owner *o = owner_of(v, a);
     struct txn_record r;
     bool commit = number_of(a->v[3]) != 0;
-    row_see(v, id_of(a));
+    depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (o && o->state == LOCK_DECIDED) {
         reply_error(out, ERR_BAD);
         return;
     }
     if (o && o->state == LOCK_PREPARED) {
-        bool sound = txn_record_get(o->record, &r);
-        ASSERT(sound);
+        bool valid = txn_record_get(o->record, &r);
+        ASSERT(valid);
         if (commit) commit_effects(v, r.effects);
         row_del(v, o->id);
     }
@@ -301,7 +301,7 @@ void txn_finish(struct view *v, const struct cmd_args *a, struct reply *out)
 void txn_prepared(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     const struct lock_owner *o = owner_of(v, a);
-    row_see(v, id_of(a));
+    depend_on_row(v, id_of(a));
     if (v->missed) return;
     reply_i64(out, !o || o->state == LOCK_OPEN ? 0 : o->state == LOCK_PREPARED ? 2 : 1);
 }
@@ -311,17 +311,17 @@ void txn_prepared(struct view *v, const struct cmd_args *a, struct reply *out)
 void txn_resolve(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
-    row_see(v, id_of(a));
+    depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (o && o->state == LOCK_PREPARED) row_del(v, o->id);
     reply_i64(out, !o ? -1 : o->state == LOCK_DECIDED);
 }
 
 /* The next one of several ids that is decided here; NULL: no more. */
-static struct lock_owner *next_decided(const struct locks *l, struct reader *ids)
+static struct lock_owner *next_decided(const struct lock_table *l, struct reader *ids)
 {
-    while (l && reader_left(ids) >= 16) {
-        struct txn_id id = {.who = reader_u64(ids)};
+    while (l && reader_remaining(ids) >= 16) {
+        struct txn_id id = {.coordinator = reader_u64(ids)};
         id.seq = reader_u64(ids);
         struct lock_owner *o = locks_find(l, id);
         if (o && o->state == LOCK_DECIDED) return o;
@@ -336,7 +336,7 @@ void txn_forget(struct view *v, const struct cmd_args *a, struct reply *out)
     reply_ok(out);
 }
 
-static void forgotten(struct locks *l, const struct cmd_args *a)
+static void drop_decided(struct lock_table *l, const struct cmd_args *a)
 {
     struct reader ids = reader_of(a->v[2]);
     for (struct lock_owner *o; (o = next_decided(l, &ids));) locks_drop(l, o);
@@ -347,7 +347,7 @@ void txn_state(struct view *v, const struct cmd_args *a, struct reply *out)
     const struct lock_owner *o = owner_of(v, a);
     struct buf state = {0};
     struct txn_record r;
-    row_see(v, id_of(a));
+    depend_on_row(v, id_of(a));
     if (v->missed) return;
     if (!o) {
         reply_nil(out);
@@ -356,9 +356,9 @@ void txn_state(struct view *v, const struct cmd_args *a, struct reply *out)
     buf_u8(&state, o->state);
     buf_u64(&state, o->start);
     if (o->state != LOCK_OPEN) {
-        bool sound = txn_record_get(o->record, &r);
-        ASSERT(sound);
-        buf_u32(&state, r.anchor);
+        bool valid = txn_record_get(o->record, &r);
+        ASSERT(valid);
+        buf_u32(&state, r.primary);
         buf_append_bytes(&state, r.groups);
     }
     reply_bulk(out, buf_bytes(&state));
@@ -371,26 +371,26 @@ bool txn_state_get(struct bytes in, struct txn_state *s)
     *s = (struct txn_state){.state = reader_u8(&r)};
     s->start = reader_u64(&r);
     if (r.bad || s->state > LOCK_DECIDED) return false;
-    if (s->state == LOCK_OPEN) return reader_left(&r) == 0;
-    s->anchor = reader_u32(&r);
-    s->groups = reader_take(&r, reader_left(&r));
+    if (s->state == LOCK_OPEN) return reader_remaining(&r) == 0;
+    s->primary = reader_u32(&r);
+    s->groups = reader_take(&r, reader_remaining(&r));
     return !r.bad && s->groups.size % 4 == 0;
 }
 
 /* ---- around the evaluation ---- */
 
-bool txn_lock_request(struct locks *l, const struct cmd_args *a, struct lock_request *out)
+bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out)
 {
     uint64_t token = number_of(a->v[4]);
-    *out = (struct lock_request){id_of(a), txn_start(a), a->v[9], .holds = true};
+    *out = (struct lock_request){id_of(a), txn_start(a), a->v[9], .acquires = true};
     const struct lock_owner *o = locks_find(l, out->id);
     if (out->start > l->newest) l->newest = out->start;
     if (o && o->state != LOCK_OPEN) return false;
     if (token && (!o || o->token != token)) return false;
-    return locks_items_sound(out->items);
+    return locks_items_valid(out->items);
 }
 
-static bool lock_admits(struct locks *l, const struct cmd_args *a, uint64_t now)
+static bool lock_admits(struct lock_table *l, const struct cmd_args *a, uint64_t now)
 {
     struct lock_request request;
     if (!txn_lock_request(l, a, &request)) return true; /* txn_lock answers the error */
@@ -401,10 +401,10 @@ static bool lock_admits(struct locks *l, const struct cmd_args *a, uint64_t now)
     return true;
 }
 
-struct bars {
-    const struct locks *locks;
+struct lock_check {
+    const struct lock_table *locks;
     enum lock_mode mode;
-    bool barred;
+    bool blocked;
 };
 
 /* Those that it names, and that it watches. */
@@ -412,7 +412,7 @@ static void each_key(const struct command *c, const struct cmd_args *a,
                      void (*each)(void *ctx, struct bytes key), void *ctx)
 {
     struct cmd_args request;
-    c = once_request(c, a, &request);
+    c = idempotency_unwrap(c, a, &request);
     if (c->fn != multi_exec) return (void)command_keys(c, &request, each, ctx);
     multi_keys(&request, each, ctx);
     (void)multi_watched_keys(request.v[2], each, ctx);
@@ -434,48 +434,48 @@ void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode
 {
     struct buf row = {0};
     if (!(c->flags & CMD_SYSTEM)) each_key(c, a, list_key, &(struct listing){items, mode});
-    if (txn_row(c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
+    if (txn_row_key(c, a, &row)) locks_put_item(items, LOCK_RECORD, buf_bytes(&row));
     buf_deinit(&row);
 }
 
-static void bar_key(void *ctx, struct bytes key)
+static void check_key(void *ctx, struct bytes key)
 {
-    struct bars *b = ctx;
-    if (MUTANT(MUTANT_TXN_PEEK) && b->mode == LOCK_SHARED) return;
-    b->barred |= locks_bar(b->locks, key, b->mode);
+    struct lock_check *b = ctx;
+    if (MUTANT(MUTANT_TXN_READ_IGNORES_PREPARED) && b->mode == LOCK_SHARED) return;
+    b->blocked |= locks_conflict(b->locks, key, b->mode);
 }
 
-bool txn_row(const struct command *c, const struct cmd_args *a, struct buf *out)
+bool txn_row_key(const struct command *c, const struct cmd_args *a, struct buf *out)
 {
-    return once_row(c, a, out) || job_row(c, a, out);
+    return idempotency_row_key(c, a, out) || job_row_key(c, a, out);
 }
 
-static bool bars_row(const struct locks *l, const struct command *c, const struct cmd_args *a)
+static bool row_is_locked(const struct lock_table *l, const struct command *c, const struct cmd_args *a)
 {
     struct buf row = {0};
-    bool barred = txn_row(c, a, &row) && locks_bar(l, buf_bytes(&row), LOCK_RECORD);
+    bool blocked = txn_row_key(c, a, &row) && locks_conflict(l, buf_bytes(&row), LOCK_RECORD);
     buf_deinit(&row);
-    return barred;
+    return blocked;
 }
 
-bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now)
+bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t now)
 {
-    struct bars b = {l, txn_mode(c), false};
+    struct lock_check b = {l, txn_mode(c), false};
     struct cmd_args request;
     if (c->fn == txn_lock) return lock_admits(l, a, now);
-    if (!l->owners || txn_is(c)) return true;
-    if (!l->held && !l->walkers && c->first) return true;
-    if (bars_row(l, c, a)) return false;
+    if (!l->owners || txn_is_group_command(c)) return true;
+    if (!l->held && !l->scanners && c->first) return true;
+    if (row_is_locked(l, c, a)) return false;
     if (c->flags & CMD_SYSTEM) return true;
-    const struct command *inner = once_request(c, a, &request);
+    const struct command *inner = idempotency_unwrap(c, a, &request);
     if (inner->fn != multi_exec && !inner->first) /* about all keys, and who is prepared */
         return !(inner->flags & CMD_WRITE);
-    each_key(c, a, bar_key, &b);
-    return !b.barred;
+    each_key(c, a, check_key, &b);
+    return !b.blocked;
 }
 
 struct blocking {
-    const struct locks *locks;
+    const struct lock_table *locks;
     enum lock_waiter waiter;
     uint64_t start;
     struct lock_wait found;
@@ -492,35 +492,35 @@ static void note_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode != LOCK_GROUP) note_key(ctx, key);
 }
 
-struct lock_wait txn_blocking_key(const struct locks *l, const struct command *c,
+struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
                                   const struct cmd_args *a)
 {
     struct blocking b = {l, txn_mode(c) == LOCK_SHARED ? LOCK_WAITER_READ : LOCK_WAITER_WRITE};
     if (c->fn == txn_lock) {
         /* A transaction that holds locks here can be wounded, and must learn that promptly. */
-        if (locks_find(l, id_of(a)) || !locks_items_sound(a->v[9])) return b.found;
+        if (locks_find(l, id_of(a)) || !locks_items_valid(a->v[9])) return b.found;
         b.waiter = LOCK_WAITER_TXN;
         b.start = txn_start(a);
         locks_items(a->v[9], note_item, &b);
-    } else if (!(c->flags & CMD_SYSTEM) && c->spread == CMD_SPREAD_NONE) {
+    } else if (!(c->flags & CMD_SYSTEM) && c->fanout == CMD_FANOUT_NONE) {
         each_key(c, a, note_key, &b);
     }
     return b.found;
 }
 
-uint64_t txn_saw(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t saw)
+uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t read_position)
 {
-    if (c->fn != txn_lock && c->fn != txn_holds) return saw;
+    if (c->fn != txn_lock && c->fn != txn_validate) return read_position;
     struct lock_owner *o = locks_find(l, id_of(a));
-    if (!o) return saw;
-    if (saw > o->sees) o->sees = saw;
-    return c->fn == txn_lock || MUTANT(MUTANT_TXN_DIRTY) ? 0 : o->sees;
+    if (!o) return read_position;
+    if (read_position > o->read_position) o->read_position = read_position;
+    return c->fn == txn_lock || MUTANT(MUTANT_TXN_DIRTY_READ) ? 0 : o->read_position;
 }
 
-void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now)
+void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t now)
 {
     if (c->fn == txn_forget) {
-        forgotten(l, a);
+        drop_decided(l, a);
         return;
     }
     struct lock_owner *o = locks_find(l, id_of(a));
@@ -529,8 +529,8 @@ void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_ar
     if (!o || c->fn == txn_lock || c->fn == txn_state) return;
     if (c->fn == txn_stage) {
         o->at = now;
-    } else if (c->fn == txn_holds) {
-        if (session(l, o->id, number_of(a->v[3]))) locks_firm(o, now);
+    } else if (c->fn == txn_validate) {
+        if (open_owner(l, o->id, number_of(a->v[3]))) locks_mark_committing(o, now);
     } else if (c->fn == txn_prepare) {
         if (o->state == LOCK_OPEN && o->token == number_of(a->v[3]))
             locks_advance(l, o, LOCK_PREPARED, a->v[4], now);
@@ -543,23 +543,23 @@ void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_ar
     } else if (c->fn == txn_apply) {
         if (o->state == LOCK_OPEN && o->token == number_of(a->v[3])) locks_drop(l, o);
     } else if (c->fn == txn_prepared) {
-        if (o->state == LOCK_OPEN && !MUTANT(MUTANT_TXN_PREPARED)) locks_drop(l, o);
+        if (o->state == LOCK_OPEN && !MUTANT(MUTANT_TXN_PREPARE_AFTER_DENIAL)) locks_drop(l, o);
     } else if (o->state != LOCK_DECIDED) {
         locks_drop(l, o); /* FINISH, RESOLVE */
     }
 }
 
-struct bytes txn_applies(const struct locks *l, const struct command *c, const struct cmd_args *a)
+struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c, const struct cmd_args *a)
 {
-    bool will = c->fn == txn_apply && session(l, id_of(a), number_of(a->v[3]));
-    return will ? a->v[4] : (struct bytes){0};
+    bool applies = c->fn == txn_apply && open_owner(l, id_of(a), number_of(a->v[3]));
+    return applies ? a->v[4] : (struct bytes){0};
 }
 
-bool txn_votes(const struct command *c, const struct cmd_args *a, struct bytes *effects,
+bool txn_parse_write(const struct command *c, const struct cmd_args *a, struct bytes *effects,
                struct bytes *items)
 {
     struct txn_record r;
-    if (c->fn == txn_apply) return *effects = a->v[4], *items = a->v[5], locks_items_sound(*items);
+    if (c->fn == txn_apply) return *effects = a->v[4], *items = a->v[5], locks_items_valid(*items);
     if (c->fn != txn_prepare || !txn_record_get(a->v[4], &r)) return false;
     return *effects = r.effects, *items = r.items, true;
 }
@@ -575,15 +575,15 @@ static void written_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode == LOCK_EXCLUSIVE) w->each(w->ctx, key);
 }
 
-void txn_written(const struct locks *l, const struct command *c, const struct cmd_args *a,
+void txn_written(const struct lock_table *l, const struct command *c, const struct cmd_args *a,
                  void (*each)(void *ctx, struct bytes key), void *ctx)
 {
     struct written w = {each, ctx};
     struct txn_record r;
     struct lock_owner *o = locks_find(l, id_of(a));
     bool done = c->fn == txn_decide || (c->fn == txn_finish && number_of(a->v[3]));
-    if (MUTANT(MUTANT_WORD_PREPARED)) done = c->fn == txn_prepare;
-    if (c->fn == txn_apply && locks_items_sound(a->v[5])) locks_items(a->v[5], written_item, &w);
+    if (MUTANT(MUTANT_WAKEUP_ON_PREPARE)) done = c->fn == txn_prepare;
+    if (c->fn == txn_apply && locks_items_valid(a->v[5])) locks_items(a->v[5], written_item, &w);
     if (done && o && o->state == LOCK_PREPARED && txn_record_get(o->record, &r))
         locks_items(r.items, written_item, &w);
 }
@@ -591,7 +591,7 @@ void txn_written(const struct locks *l, const struct command *c, const struct cm
 #define TXN(name, arity, flags, fn, summary, ...)                                                  \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_GROUP | (flags), 0, 0, 0,          \
-            CMD_SPREAD_NONE, fn, "cluster", "synod 0.1", "O(N) for N keys", summary, "",           \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(N) for N keys", summary, "",           \
             __VA_ARGS__                                                                            \
     }
 
@@ -602,7 +602,7 @@ const struct command txn_commands[] = {
     TXN("finish", 4, CMD_WRITE, txn_finish, "What was decided", .kind = CMD_IS_FINISH),
     TXN("forget", 3, CMD_WRITE, txn_forget, "Everybody knows what was decided",
         .kind = CMD_IS_FORGET),
-    TXN("holds", 4, CMD_READONLY, txn_holds, "Is all still locked?", .kind = CMD_IS_HOLDS),
+    TXN("holds", 4, CMD_READONLY, txn_validate, "Is all still locked?", .kind = CMD_IS_HOLDS),
     TXN("lock", 10, CMD_READONLY, txn_lock, "Lock keys and read them", .kind = CMD_IS_LOCK),
     TXN("prepare", 5, CMD_WRITE | CMD_DENYOOM, txn_prepare, "One part of several that write"),
     TXN("prepare-free", 5, CMD_WRITE, txn_prepare, "The same, where it needs no room"),

@@ -41,15 +41,15 @@
 #include "shard/lock_table.h"
 
 #define TXN_LOST          "TXNLOST the transaction holds no locks here any more"
-#define TXN_WIDE_LEVEL    2          /* of walks and staged copies */
-#define TXN_COMMAND_LEVEL 3          /* of enum txn_command in a LOCK */
-#define TXN_ROWS          (1u << 20) /* bytes of rows in an answer, or so */
+#define TXN_WIDE_CLUSTER_VERSION    2          /* of walks and staged copies */
+#define TXN_COMMAND_CLUSTER_VERSION 3          /* of enum txn_command in a LOCK */
+#define TXN_REPLY_ROWS_BYTES          (1u << 20) /* bytes of rows in an answer, or so */
 #define TXN_OBJECTS_MAX   0x7fffu    /* in one group: an entry may have twice as many */
 
 struct txn_record {
     uint8_t state; /* TXN_PREPARED, TXN_DECIDED */
     uint64_t start;
-    uint32_t anchor, count;
+    uint32_t primary, count;
     struct bytes groups; /* count times u32 */
     struct bytes items, effects;
 };
@@ -61,7 +61,7 @@ enum txn_command { TXN_COMMAND_READS = 'r', TXN_COMMAND_WRITES = 'w' };
 struct txn_state {
     uint8_t state;
     uint64_t start;
-    uint32_t anchor;
+    uint32_t primary;
     struct bytes groups;
 };
 bool txn_state_get(struct bytes in, struct txn_state *s); /* false: malformed */
@@ -82,7 +82,7 @@ static inline uint64_t txn_start(const struct cmd_args *lock)
 }
 
 /* Is it one of the commands above? */
-static inline bool txn_is(const struct command *c)
+static inline bool txn_is_group_command(const struct command *c)
 {
     return c->flags & CMD_GROUP;
 }
@@ -99,40 +99,40 @@ static inline uint16_t txn_slot(enum lock_mode mode, struct bytes key)
 /* The key of the row of the engine that the command is about, beside its keys: the row of a token
  * (redis/command/idempotency.h), or of a job (redis/internal/job.h). A transaction locks it as a LOCK_RECORD, and a command
  * of one group waits for it. False: none. */
-bool txn_row(const struct command *c, const struct cmd_args *a, struct buf *out);
+bool txn_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
 /* May the command be evaluated now, or must it wait for locks? A LOCK takes what it asks for. False
  * too where what it asks for is not in slots [slot_lo, slot_hi). */
-bool txn_admits(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t now);
+bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t now);
 /* For a command that must wait for locks: returns the first key that blocks it (shard/lock_table.h), or
  * {0} if the command waits for another reason and must be retried after every change. */
-struct lock_wait txn_blocking_key(const struct locks *l, const struct command *c,
+struct lock_wait txn_blocking_key(const struct lock_table *l, const struct command *c,
                                   const struct cmd_args *a);
 /* Fills in what a LOCK requests; the items are borrowed from `a`. Returns false if the LOCK will be
  * refused, because it is malformed or its transaction has lost its locks. Raises l->newest. */
-bool txn_lock_request(struct locks *l, const struct cmd_args *a, struct lock_request *out);
+bool txn_lock_request(struct lock_table *l, const struct cmd_args *a, struct lock_request *out);
 /* Appends lock items (shard/lock_table.h) for the keys that a command of one group names, in `mode`, and
  * for its txn_row. */
 void txn_items(const struct command *c, const struct cmd_args *a, enum lock_mode mode,
                struct buf *items);
 /* The effects of an APPLY whose transaction has its locks still; else nothing. */
-struct bytes txn_applies(const struct locks *l, const struct command *c, const struct cmd_args *a);
+struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c, const struct cmd_args *a);
 /* It was evaluated, and nothing can undo that but the loss of the leadership. */
-void txn_evaluated(struct locks *l, const struct command *c, const struct cmd_args *a,
+void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
                    uint64_t now);
 /* The position that must be chosen before the answer may leave, when what the command read was
  * written by `saw` at the latest. What a LOCK tells leaves at once: its owner remembers what it
  * saw, and is not said to hold before that is chosen (HOLDS); and who writes does so above it. */
-uint64_t txn_saw(struct locks *l, const struct command *c, const struct cmd_args *a, uint64_t saw);
+uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t read_position);
 /* Of a PREPARE or an APPLY: what it is to write, and what it has locked. False: it is neither. */
-bool txn_votes(const struct command *c, const struct cmd_args *a, struct bytes *effects,
+bool txn_parse_write(const struct command *c, const struct cmd_args *a, struct bytes *effects,
                struct bytes *items);
 /* Keys that an evaluated command has changed (for WATCH); nothing for other commands. Call it
  * before txn_evaluated. */
-void txn_written(const struct locks *l, const struct command *c, const struct cmd_args *a,
+void txn_written(const struct lock_table *l, const struct command *c, const struct cmd_args *a,
                  void (*each)(void *ctx, struct bytes key), void *ctx);
 
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out);
-void txn_holds(struct view *v, const struct cmd_args *a, struct reply *out);
+void txn_validate(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_apply(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out);
 void txn_decide(struct view *v, const struct cmd_args *a, struct reply *out);

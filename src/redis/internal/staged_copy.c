@@ -2,67 +2,67 @@
 #include "base/mutant.h"
 #include "redis/internal/participant.h"
 
-#define STAGE_FROM (2u << 20) /* bytes of rows */
+#define STAGED_COPY_BYTES_MIN (2u << 20) /* bytes of rows */
 
-static bool weigh(void *ctx, struct bytes key, struct bytes value)
+static bool subtract_row_size(void *ctx, struct bytes key, struct bytes value)
 {
     return (*(int64_t *)ctx -= (int64_t)(key.size + value.size)) > 0;
 }
 
-static uint64_t objid_of(struct bytes ahead)
+static uint64_t objid_of(struct bytes marker)
 {
-    return be64_get(ahead.data + KEYS_EXPIRY_HEAD);
+    return be64_get(marker.data + KEYS_EXPIRY_HEAD);
 }
 
 static void take_copy(struct view *v, struct object o, struct bytes prefix, const struct object *to)
 {
     struct buf key = {0};
-    struct bytes ahead;
+    struct bytes marker;
     keys_kind(&key, to->slot, KEYS_COPY);
     buf_append_bytes(&key, prefix), buf_u64(&key, v->write_count), buf_append_bytes(&key, to->key);
-    if (view_get(v, buf_bytes(&key), &ahead) == VIEW_FOUND) {
-        o.slot = to->slot, o.key = to->key, o.objid = objid_of(ahead);
+    if (view_get(v, buf_bytes(&key), &marker) == VIEW_FOUND) {
+        o.slot = to->slot, o.key = to->key, o.objid = objid_of(marker);
         object_put_collection(v, to, &o);
-        view_del(v, ahead);
+        view_del(v, marker);
         keys_sub(&key, o.slot, o.objid, (struct bytes){0});
-        view_repeat(v, prefix, buf_bytes(&key));
+        view_copy_writes(v, prefix, buf_bytes(&key));
     }
     buf_deinit(&key);
 }
 
-bool stage_copy(struct view *v, const struct object *from, const struct object *to)
+bool staged_copy_run(struct view *v, const struct object *from, const struct object *to)
 {
     struct buf lo = {0}, hi = {0};
     /* A leader does what it can by itself: commands behind this one have not waited for it. */
-    int64_t size = v->coordinates ? STAGE_FROM : (int64_t)(v->effects_max / 3 * 2);
-    if (!from->objid || from->objid >= MADE_OBJIDS || !v->touch || v->level < TXN_WIDE_LEVEL)
+    int64_t size = v->at_coordinator ? STAGED_COPY_BYTES_MIN : (int64_t)(v->effects_max / 3 * 2);
+    if (!from->objid || from->objid >= WRITE_SET_TEMP_ID_MIN || !v->touch || v->cluster_version < TXN_WIDE_CLUSTER_VERSION)
         return false;
     keys_sub(&lo, from->slot, from->objid, (struct bytes){0});
     keys_sub(&hi, from->slot, from->objid + 1, (struct bytes){0});
-    enum view_result end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, weigh, &size);
-    if (end == VIEW_FOUND && view_coordinates(v)) take_copy(v, *from, buf_bytes(&lo), to);
+    enum view_result end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, subtract_row_size, &size);
+    if (end == VIEW_FOUND && view_require_coordinator(v)) take_copy(v, *from, buf_bytes(&lo), to);
     buf_deinit(&lo), buf_deinit(&hi);
     return end != VIEW_ABSENT;
 }
 
-bool stage_rows(struct view *v, struct bytes key, struct bytes ahead, struct bytes rows,
+bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marker, struct bytes rows,
                 struct reply *out)
 {
     struct reader r = reader_of(rows);
     uint16_t slot = slot_of(key);
-    if (ahead.size && ahead.size != KEYS_EXPIRY_HEAD + 8) return false;
-    struct buf row = buf_copy(ahead), name = {0};
+    if (marker.size && marker.size != KEYS_EXPIRY_HEAD + 8) return false;
+    struct buf row = buf_copy(marker), name = {0};
     if (!row.size) {
-        keys_ahead(&row, slot, (uint64_t)v->now_ms, view_new_objid(v));
+        keys_staged(&row, slot, (uint64_t)v->now_ms, view_new_objid(v));
         buf_blob(&name, key);
         view_put(v, buf_bytes(&row), buf_bytes(&name));
     }
     (void)reader_blob(&r), (void)reader_blob(&r), (void)reader_u32(&r);
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         struct bytes from = reader_blob(&r), value = reader_blob(&r);
         r.bad |= from.size < KEYS_SUB_HEAD;
         if (r.bad) break;
-        keys_sub(&name, slot, objid_of(buf_bytes(&row)), keys_user(from, KEYS_SUB_HEAD));
+        keys_sub(&name, slot, objid_of(buf_bytes(&row)), keys_suffix(from, KEYS_SUB_HEAD));
         view_put(v, buf_bytes(&name), value);
     }
     if (!r.bad) reply_bulk(out, buf_bytes(&row));
@@ -70,11 +70,11 @@ bool stage_rows(struct view *v, struct bytes key, struct bytes ahead, struct byt
     return !r.bad;
 }
 
-bool stage_goes_on(struct view *v, const struct locks *l, struct bytes ahead)
+bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct bytes marker)
 {
     struct bytes value;
-    if (view_get(v, ahead, &value) != VIEW_FOUND || !value.size || MUTANT(MUTANT_STAGE_SWEPT))
+    if (view_get(v, marker, &value) != VIEW_FOUND || !value.size || MUTANT(MUTANT_STAGED_COPY_SWEPT))
         return false;
     struct reader r = reader_of(value);
-    return locks_bar(l, reader_blob(&r), LOCK_EXCLUSIVE);
+    return locks_conflict(l, reader_blob(&r), LOCK_EXCLUSIVE);
 }

@@ -15,19 +15,19 @@
 #include "redis/encoding/object.h"
 #include "shard/key_layout.h"
 
-#define STAGE_HEAD (3 + KEYS_SUB_HEAD + 8)
+#define STAGED_COPY_HEAD (3 + KEYS_SUB_HEAD + 8)
 
-static inline bool stage_is_copy(struct bytes key)
+static inline bool staged_copy_is_request(struct bytes key)
 {
-    return key.size >= STAGE_HEAD && key.data[2] == KEYS_COPY;
+    return key.size >= STAGED_COPY_HEAD && key.data[2] == KEYS_COPY;
 }
 /* Makes `to` a copy of `from`, or misses. False: it is not for this way, and nothing was done. */
-bool stage_copy(struct view *v, const struct object *from, const struct object *to);
+bool staged_copy_run(struct view *v, const struct object *from, const struct object *to);
 /* At the new key's leader. `rows` (shard/remote_rows.h) go to the object of the row `ahead`, or if that is
  * empty to a new one; the reply is its row's key. False: malformed. */
-bool stage_rows(struct view *v, struct bytes key, struct bytes ahead, struct bytes rows,
+bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marker, struct bytes rows,
                 struct reply *out);
 /* Of a KEYS_AHEAD row that is due: is its copy under way? */
-bool stage_goes_on(struct view *v, const struct locks *l, struct bytes ahead);
+bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct bytes marker);
 
 #endif

@@ -4,9 +4,9 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define AHEAD_OBJECTS 1024 /* each costs a read in the end */
+#define STAGED_OBJECTS_MAX 1024 /* each costs a read in the end */
 
-bool made_sound(struct bytes effects)
+bool write_set_valid(struct bytes effects)
 {
     struct reader r = reader_of(effects);
     struct effect e;
@@ -31,50 +31,50 @@ static void binding_deinit(struct binding *b)
     buf_deinit(&b->key), buf_deinit(&b->value);
 }
 
-static uint64_t bind(struct binding *b, uint64_t made)
+static uint64_t bind(struct binding *b, uint64_t temp_id)
 {
-    void *id = map_get(b->before, made);
-    if (!id) id = map_get(&b->ids, made);
-    if (!id) map_put(&b->ids, made, id = (void *)(uintptr_t)(view_new_objid(b->v) + 1));
+    void *id = map_get(b->before, temp_id);
+    if (!id) id = map_get(&b->ids, temp_id);
+    if (!id) map_put(&b->ids, temp_id, id = (void *)(uintptr_t)(view_new_objid(b->v) + 1));
     return (uintptr_t)id - 1;
 }
 
 /* Of the new object whose row, or prefix, this is. 0: it is no such. */
-static uint64_t made_id(struct bytes key)
+static uint64_t temp_id_of(struct bytes key)
 {
     bool sub = key.size >= KEYS_SUB_HEAD && key.data[2] == KEYS_SUB;
-    return sub && be64_get(key.data + 3) >= MADE_OBJIDS ? be64_get(key.data + 3) : 0;
+    return sub && be64_get(key.data + 3) >= WRITE_SET_TEMP_ID_MIN ? be64_get(key.data + 3) : 0;
 }
 
 static struct bytes bind_key(struct binding *b, struct bytes key)
 {
-    if (!made_id(key)) return key;
-    keys_sub(&b->key, be16_get(key.data), bind(b, made_id(key)), keys_user(key, KEYS_SUB_HEAD));
+    if (!temp_id_of(key)) return key;
+    keys_sub(&b->key, be16_get(key.data), bind(b, temp_id_of(key)), keys_suffix(key, KEYS_SUB_HEAD));
     return buf_bytes(&b->key);
 }
 
 static struct bytes bind_value(struct binding *b, struct bytes key, struct bytes value)
 {
     struct object o;
-    if (!object_decode(key, value, &o) || o.objid < MADE_OBJIDS) return value;
+    if (!object_decode(key, value, &o) || o.objid < WRITE_SET_TEMP_ID_MIN) return value;
     buf_clear(&b->value);
     object_encode(&b->value, &o, bind(b, o.objid));
     return buf_bytes(&b->value);
 }
 
-bool made_needs_objids(struct bytes effects)
+bool write_set_needs_objids(struct bytes effects)
 {
     struct effect e;
     struct object o;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
-        if (made_id(e.key)) return true;
-        if (e.op == EFFECT_PUT && object_decode(e.key, e.value, &o) && o.objid >= MADE_OBJIDS)
+        if (temp_id_of(e.key)) return true;
+        if (e.op == EFFECT_PUT && object_decode(e.key, e.value, &o) && o.objid >= WRITE_SET_TEMP_ID_MIN)
             return true;
     }
     return false;
 }
 
-static void take_effect(struct binding *b, const struct effect *e)
+static void apply_effect(struct binding *b, const struct effect *e)
 {
     struct bytes key = bind_key(b, e->key);
     switch (e->op) {
@@ -92,63 +92,63 @@ static void take_effect(struct binding *b, const struct effect *e)
 
 /* ---- ahead ---- */
 
-static uint64_t row_of_made(const struct effect *e)
+static uint64_t effect_temp_id(const struct effect *e)
 {
-    return e->op == EFFECT_PUT || e->op == EFFECT_DEL ? made_id(e->key) : 0;
+    return e->op == EFFECT_PUT || e->op == EFFECT_DEL ? temp_id_of(e->key) : 0;
 }
 
-static void ahead_begin(struct view *v, struct made_ahead *a, uint16_t slot, uint64_t made)
+static void staging_begin(struct view *v, struct write_set_staging *a, uint16_t slot, uint64_t temp_id)
 {
     struct buf row = {0};
     uint64_t id = view_new_objid(v);
-    map_put(&a->ids, made, (void *)(uintptr_t)(id + 1));
-    keys_ahead(&row, slot, (uint64_t)v->now_ms + CONTENT_AHEAD_MS, id);
+    map_put(&a->ids, temp_id, (void *)(uintptr_t)(id + 1));
+    keys_staged(&row, slot, (uint64_t)v->now_ms + STAGED_STRING_TTL_MS, id);
     view_put(v, buf_bytes(&row), (struct bytes){0});
-    buf_blob(&a->rows, buf_bytes(&row));
+    buf_blob(&a->markers, buf_bytes(&row));
     buf_deinit(&row);
 }
 
-void made_ahead_write(struct view *v, struct made_ahead *a, struct bytes effects, size_t most)
+void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects, size_t bytes_max)
 {
     struct binding b = {v, &a->ids};
     struct reader r = reader_of(bytes_of(effects.data + a->at, effects.size - a->at));
     struct effect e;
-    while (!v->missed && v->effects.size < most && effects_next(&r, &e) == 1) {
-        uint64_t made = row_of_made(&e);
-        if (made && !map_get(&a->ids, made) && a->ids.count < AHEAD_OBJECTS)
-            ahead_begin(v, a, be16_get(e.key.data), made);
-        if (made && map_get(&a->ids, made)) take_effect(&b, &e);
+    while (!v->missed && v->effects.size < bytes_max && effects_next(&r, &e) == 1) {
+        uint64_t temp_id = effect_temp_id(&e);
+        if (temp_id && !map_get(&a->ids, temp_id) && a->ids.count < STAGED_OBJECTS_MAX)
+            staging_begin(v, a, be16_get(e.key.data), temp_id);
+        if (temp_id && map_get(&a->ids, temp_id)) apply_effect(&b, &e);
     }
-    a->at = effects.size - reader_left(&r);
+    a->at = effects.size - reader_remaining(&r);
     binding_deinit(&b);
 }
 
-void made_ahead_deinit(struct made_ahead *a)
+void write_set_staging_deinit(struct write_set_staging *a)
 {
     map_deinit(&a->ids);
-    buf_deinit(&a->rows);
+    buf_deinit(&a->markers);
 }
 
 /* False: some of it has expired meanwhile, and the rest will. */
-static bool ahead_claim(struct view *v, const struct made_ahead *a)
+static bool staging_claim(struct view *v, const struct write_set_staging *a)
 {
     struct bytes none;
-    for (struct reader r = reader_of(buf_bytes(&a->rows)); reader_left(&r);)
-        if (view_get(v, reader_blob(&r), &none) != VIEW_FOUND && !MUTANT(MUTANT_MADE_SWEPT))
+    for (struct reader r = reader_of(buf_bytes(&a->markers)); reader_remaining(&r);)
+        if (view_get(v, reader_blob(&r), &none) != VIEW_FOUND && !MUTANT(MUTANT_WRITE_SET_SWEPT))
             return false;
-    for (struct reader r = reader_of(buf_bytes(&a->rows)); reader_left(&r);)
+    for (struct reader r = reader_of(buf_bytes(&a->markers)); reader_remaining(&r);)
         view_del(v, reader_blob(&r));
     return true;
 }
 
-bool made_take(struct view *v, struct bytes effects)
+bool write_set_apply(struct view *v, struct bytes effects)
 {
     static const struct map none;
-    struct binding b = {v, v->taken && ahead_claim(v, v->taken) ? &v->taken->ids : &none};
+    struct binding b = {v, v->staged_write_set && staging_claim(v, v->staged_write_set) ? &v->staged_write_set->ids : &none};
     struct reader r = reader_of(effects);
     struct effect e;
     while (!v->missed && effects_next(&r, &e) == 1)
-        if (!b.before->count || !map_get(b.before, row_of_made(&e))) take_effect(&b, &e);
+        if (!b.before->count || !map_get(b.before, effect_temp_id(&e))) apply_effect(&b, &e);
     binding_deinit(&b);
     return !v->missed;
 }

@@ -7,28 +7,28 @@
 #include "base/map.h"
 #include "shard/view.h"
 
-#define MADE_OBJIDS (1ull << 63)
+#define WRITE_SET_TEMP_ID_MIN (1ull << 63)
 
 /* Are they nothing but puts, deletes, trash and counts? */
-bool made_sound(struct bytes effects);
+bool write_set_valid(struct bytes effects);
 /* Does them in this view, but for what v->taken has. Unless all is of database 0 they begin with a
  * count for each database that they write to; the view is left in one of these. False: it missed.
  */
-bool made_take(struct view *v, struct bytes effects);
+bool write_set_apply(struct view *v, struct bytes effects);
 /* Returns true if made_take would need a new object id for these effects. */
-bool made_needs_objids(struct bytes effects);
+bool write_set_needs_objids(struct bytes effects);
 
 /* Nobody sees the rows of a new object before its key names it. So they are written ahead of the
  * other effects, some at a time, as the pieces of a long string are (redis/encoding/string_value.h), and go by
  * themselves if the rest never comes. {0}: nothing is written yet. */
-struct made_ahead {
+struct write_set_staging {
     size_t at;       /* so many bytes of the effects were looked at */
     struct map ids;  /* of the objects that are written ahead: as made -> the group's */
-    struct buf rows; /* blobs: those that say that they are nobody's */
+    struct buf markers; /* blobs: those that say that they are nobody's */
 };
 
 /* Writes the next `most` bytes of them, or so. If the evaluation fails, `a` is of no more use. */
-void made_ahead_write(struct view *v, struct made_ahead *a, struct bytes effects, size_t most);
-void made_ahead_deinit(struct made_ahead *a);
+void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects, size_t bytes_max);
+void write_set_staging_deinit(struct write_set_staging *a);
 
 #endif

@@ -125,7 +125,7 @@ void reply_bulk_head(struct reply *r, size_t size)
 }
 
 /* A short reply needs no check. */
-static bool has_room(struct reply *r, size_t size)
+static bool reply_fits(struct reply *r, size_t size)
 {
     return r->out->size + size <= VIEW_REPLY_SLACK || !r->view ||
            view_reply_grows(r->view, r->out, size);
@@ -133,7 +133,7 @@ static bool has_room(struct reply *r, size_t size)
 
 void reply_append_part(struct reply *whole, const struct buf *part)
 {
-    if (has_room(whole, part->size)) buf_append_bytes(whole->out, buf_bytes(part));
+    if (reply_fits(whole, part->size)) buf_append_bytes(whole->out, buf_bytes(part));
 }
 
 /* With "$", the length and CR LF twice. */
@@ -147,7 +147,7 @@ static size_t bulk_size(size_t size)
 void reply_bulk(struct reply *r, struct bytes s)
 {
     ASSERT(s.size <= INT64_MAX);
-    if (!has_room(r, bulk_size(s.size))) return;
+    if (!reply_fits(r, bulk_size(s.size))) return;
     uint8_t *p = buf_reserve(r->out, HEAD_MAX + s.size + 2);
     put_head(r->out, '$', (int64_t)s.size);
     p = r->out->data + r->out->size;
@@ -206,7 +206,7 @@ void reply_set(struct reply *r, size_t count)
     put_head(r->out, r->version >= 3 ? '~' : '*', (int64_t)count);
 }
 
-void reply_lift(struct reply *r, size_t from, size_t to)
+void reply_move_header(struct reply *r, size_t from, size_t to)
 {
     uint8_t head[HEAD_MAX], *data = r->out->data;
     size_t size = r->out->size - from;

@@ -53,7 +53,7 @@ void reply_push(struct reply *r, size_t count); /* what nobody asked for; versio
 void reply_set(struct reply *r, size_t count);
 /* Moves what was written last, from offset `from` on, to offset `to`: the head of an array or a map
  * whose count is known only behind it. */
-void reply_lift(struct reply *r, size_t from, size_t to);
+void reply_move_header(struct reply *r, size_t from, size_t to);
 void reply_double(struct reply *r,
                   long double v); /* version 2: bulk; shortest form that reads back, as Redis */
 /* The same as reply_format_human writes it. */

@@ -1,20 +1,20 @@
 #include "redis/protocol/reply_parse.h"
 
-static struct outcome error_of(struct bytes text)
+static struct parsed_reply parse_error(struct bytes text)
 {
-    static const char *const code[OUTCOME_REFUSED] = {
-        [OUTCOME_UNKNOWN] = "UNKNOWN",     [OUTCOME_AGAIN] = "TRYAGAIN",
-        [OUTCOME_DOWN] = "CLUSTERDOWN",    [OUTCOME_ABORTED] = "TXNABORT",
-        [OUTCOME_LOST] = "TXNLOST",        [OUTCOME_FULL] = "OOM",
-        [OUTCOME_WRONGTYPE] = "WRONGTYPE", [OUTCOME_NOGROUP] = "NOGROUP"};
-    enum outcome_status status = OUTCOME_UNKNOWN;
-    while (status < OUTCOME_REFUSED && !bytes_begins(text, code[status])) status++;
-    return (struct outcome){status, OUTCOME_ERROR, .bytes = text};
+    static const char *const code[REPLY_STATUS_REJECTED] = {
+        [REPLY_STATUS_UNKNOWN] = "UNKNOWN",     [REPLY_STATUS_TRYAGAIN] = "TRYAGAIN",
+        [REPLY_STATUS_CLUSTERDOWN] = "CLUSTERDOWN",    [REPLY_STATUS_TXNABORT] = "TXNABORT",
+        [REPLY_STATUS_TXNLOST] = "TXNLOST",        [REPLY_STATUS_OOM] = "OOM",
+        [REPLY_STATUS_WRONGTYPE] = "WRONGTYPE", [REPLY_STATUS_NOGROUP] = "NOGROUP"};
+    enum reply_status status = REPLY_STATUS_UNKNOWN;
+    while (status < REPLY_STATUS_REJECTED && !bytes_starts_with(text, code[status])) status++;
+    return (struct parsed_reply){status, REPLY_TYPE_ERROR, .bytes = text};
 }
 
-static struct outcome unreadable(void)
+static struct parsed_reply unreadable(void)
 {
-    return error_of(BYTES("UNKNOWN no answer came; it may or may not have been done"));
+    return parse_error(BYTES("UNKNOWN no answer came; it may or may not have been done"));
 }
 
 /* Takes `size` bytes, and the CR LF behind them. */
@@ -26,37 +26,37 @@ static bool take_line(struct bytes *in, size_t size, struct bytes *line)
     return true;
 }
 
-static struct outcome take(struct bytes *in)
+static struct parsed_reply parse_value(struct bytes *in)
 {
     const uint8_t *cr = in->size ? memchr(in->data, '\r', in->size) : NULL;
-    struct outcome o = {0};
+    struct parsed_reply o = {0};
     struct bytes line;
     if (!cr || !take_line(in, (size_t)(cr - in->data), &line) || !line.size) return unreadable();
     struct bytes text = bytes_of(line.data + 1, line.size - 1);
     switch (line.data[0]) {
-    case '-': return error_of(text);
-    case '_': return (struct outcome){.type = OUTCOME_NIL};
-    case ':': o.type = OUTCOME_NUMBER; break;
-    case '$': o.type = OUTCOME_STRING; break;
-    case '*': o.type = OUTCOME_ARRAY; break;
-    default: return (struct outcome){.type = OUTCOME_OTHER};
+    case '-': return parse_error(text);
+    case '_': return (struct parsed_reply){.type = REPLY_TYPE_NIL};
+    case ':': o.type = REPLY_TYPE_INTEGER; break;
+    case '$': o.type = REPLY_TYPE_STRING; break;
+    case '*': o.type = REPLY_TYPE_ARRAY; break;
+    default: return (struct parsed_reply){.type = REPLY_TYPE_OTHER};
     }
     if (!bytes_to_i64(text, &o.number)) return unreadable();
-    if (o.type == OUTCOME_NUMBER) return o;
-    if (o.number < 0) return (struct outcome){.type = OUTCOME_NIL};
+    if (o.type == REPLY_TYPE_INTEGER) return o;
+    if (o.number < 0) return (struct parsed_reply){.type = REPLY_TYPE_NIL};
     o.bytes = *in;
-    return o.type == OUTCOME_ARRAY || take_line(in, (size_t)o.number, &o.bytes) ? o : unreadable();
+    return o.type == REPLY_TYPE_ARRAY || take_line(in, (size_t)o.number, &o.bytes) ? o : unreadable();
 }
 
-struct outcome outcome_of(struct bytes reply)
+struct parsed_reply reply_parse(struct bytes reply)
 {
-    return take(&reply);
+    return parse_value(&reply);
 }
 
-bool outcome_next(struct outcome *array, struct outcome *item)
+bool reply_parse_next(struct parsed_reply *array, struct parsed_reply *item)
 {
-    if (array->type != OUTCOME_ARRAY || !array->number || !array->bytes.size) return false;
+    if (array->type != REPLY_TYPE_ARRAY || !array->number || !array->bytes.size) return false;
     array->number--;
-    *item = take(&array->bytes);
+    *item = parse_value(&array->bytes);
     return true;
 }

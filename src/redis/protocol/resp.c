@@ -38,8 +38,8 @@ static inline enum line take_number(const uint8_t *p, const uint8_t *end, int64_
         *next = p + 3;
         return *v >= 0 && *v <= 9 ? LINE_WHOLE : LINE_BAD;
     }
-    size_t left = (size_t)(end - p), most = left < NUMBER_LINE_MAX ? left : NUMBER_LINE_MAX;
-    const uint8_t *cr = most ? memchr(p, '\r', most) : NULL;
+    size_t left = (size_t)(end - p), max = left < NUMBER_LINE_MAX ? left : NUMBER_LINE_MAX;
+    const uint8_t *cr = max ? memchr(p, '\r', max) : NULL;
     if (!cr) return left < NUMBER_LINE_MAX ? LINE_PART : LINE_LONG;
     if (cr + 1 == end) return LINE_PART;
     *next = cr + 2;
@@ -48,7 +48,7 @@ static inline enum line take_number(const uint8_t *p, const uint8_t *end, int64_
 
 /* ---- arrays of bulk strings ---- */
 
-static int64_t bad(struct resp_args *a, const char *error)
+static int64_t protocol_error(struct resp_args *a, const char *error)
 {
     resp_reset(a);
     a->error = error;
@@ -60,7 +60,7 @@ static int64_t bad_type(struct resp_args *a, uint8_t got)
     buf_clear(&a->scratch);
     buf_printf(&a->scratch, "Protocol error: expected '$', got '%c'", isprint(got) ? got : '?');
     buf_u8(&a->scratch, 0);
-    return bad(a, (const char *)a->scratch.data);
+    return protocol_error(a, (const char *)a->scratch.data);
 }
 
 static void args_grow(struct resp_args *a)
@@ -107,11 +107,11 @@ static int64_t parse_header(struct resp_args *a, struct bytes in)
 
     switch (take_number(in.data + 1, in.data + in.size, &count, &next)) {
     case LINE_PART: a->want = in.size + 1; return 0;
-    case LINE_LONG: return bad(a, "Protocol error: too big mbulk count string");
-    case LINE_BAD: return bad(a, "Protocol error: invalid multibulk length");
+    case LINE_LONG: return protocol_error(a, "Protocol error: too big mbulk count string");
+    case LINE_BAD: return protocol_error(a, "Protocol error: invalid multibulk length");
     case LINE_WHOLE: break;
     }
-    if (count > RESP_ARGS_MAX) return bad(a, "Protocol error: invalid multibulk length");
+    if (count > RESP_ARGS_MAX) return protocol_error(a, "Protocol error: invalid multibulk length");
     a->at = (size_t)(next - in.data);
     a->expected = count > 0 ? (uint32_t)count : 0;
     return 1;
@@ -129,21 +129,21 @@ static int64_t parse_bulks(struct resp_args *a, struct bytes in)
         if (*p != '$') return bad_type(a, *p);
         switch (take_number(p + 1, end, &size, &body)) {
         case LINE_PART: return suspend(a, in, resumed, have, (size_t)(p - in.data), in.size + 1);
-        case LINE_LONG: return bad(a, "Protocol error: too big bulk count string");
-        case LINE_BAD: return bad(a, "Protocol error: invalid bulk length");
+        case LINE_LONG: return protocol_error(a, "Protocol error: too big bulk count string");
+        case LINE_BAD: return protocol_error(a, "Protocol error: invalid bulk length");
         case LINE_WHOLE: break;
         }
-        if (size < 0) return bad(a, "Protocol error: invalid bulk length");
+        if (size < 0) return protocol_error(a, "Protocol error: invalid bulk length");
         if (size > RESP_BULK_MAX)
-            return bad(a, "Protocol error: invalid bulk length (the limit is 32 MiB)");
+            return protocol_error(a, "Protocol error: invalid bulk length (the limit is 32 MiB)");
         size_t whole = (size_t)(body - in.data) + (size_t)size + 2;
         if (whole > RESP_REQUEST_MAX)
-            return bad(a, "Protocol error: too big request (the limit is 64 MiB)");
+            return protocol_error(a, "Protocol error: too big request (the limit is 64 MiB)");
         if (whole > in.size) return suspend(a, in, resumed, have, (size_t)(p - in.data), whole);
         if (have == a->capacity) args_grow(a);
         a->v[have] = bytes_of(body, (size_t)size);
         p = body + size + 2;
-        if (p[-2] != '\r' || p[-1] != '\n') return bad(a, "Protocol error: invalid bulk length");
+        if (p[-2] != '\r' || p[-1] != '\n') return protocol_error(a, "Protocol error: invalid bulk length");
     }
     return finish(a, in, resumed, (size_t)(p - in.data));
 }
@@ -207,7 +207,7 @@ static int64_t parse_inline(struct resp_args *a, struct bytes in)
     const uint8_t *newline = memchr(in.data + a->at, '\n', in.size - a->at);
     size_t size = newline ? (size_t)(newline - in.data) : in.size;
 
-    if (size > RESP_INLINE_MAX) return bad(a, "Protocol error: too big inline request");
+    if (size > RESP_INLINE_MAX) return protocol_error(a, "Protocol error: too big inline request");
     if (!newline) {
         a->at = in.size;
         a->want = in.size + 1;
@@ -227,7 +227,7 @@ static int64_t parse_inline(struct resp_args *a, struct bytes in)
         if (p == end) break;
         size_t start = a->scratch.size;
         p = take_word(p, end, &a->scratch);
-        if (!p) return bad(a, "Protocol error: unbalanced quotes in request");
+        if (!p) return protocol_error(a, "Protocol error: unbalanced quotes in request");
         if (a->count == a->capacity) args_grow(a);
         a->v[a->count++] = bytes_of(a->scratch.data + start, a->scratch.size - start);
     }

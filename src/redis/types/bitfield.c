@@ -18,7 +18,7 @@ struct field {
     int64_t offset, value;
 };
 
-struct fields_at { /* where the reading of the arguments is */
+struct field_parser { /* where the reading of the arguments is */
     const struct cmd_args *a;
     uint32_t next;
     uint8_t overflow;
@@ -49,7 +49,7 @@ static bool parse_encoding(struct bytes word, struct field *f)
 }
 
 /* False: there is none left, or the error is written (`bad`). */
-static bool next_field(struct fields_at *at, struct field *f, bool *bad, struct reply *out)
+static bool next_field(struct field_parser *at, struct field *f, bool *bad, struct reply *out)
 {
     static const char *const verbs[] = {"get", "set", "incrby"};
     const struct bytes *v = at->a->v;
@@ -69,8 +69,8 @@ static bool next_field(struct fields_at *at, struct field *f, bool *bad, struct 
     }
     *f = (struct field){.overflow = at->overflow};
     while (f->verb < 3 && !bytes_equal_nocase(v[at->next], verbs[f->verb])) f->verb++;
-    uint32_t words = f->verb == FIELD_GET ? 3 : 4;
-    if (f->verb == 3 || left < words) {
+    uint32_t arg_count = f->verb == FIELD_GET ? 3 : 4;
+    if (f->verb == 3 || left < arg_count) {
         reply_error(out, ERR_SYNTAX);
         return false;
     }
@@ -84,7 +84,7 @@ static bool next_field(struct fields_at *at, struct field *f, bool *bad, struct 
         reply_error(out, ERR_NOT_INTEGER);
         return false;
     }
-    at->next += words;
+    at->next += arg_count;
     *bad = false;
     return true;
 }
@@ -93,7 +93,7 @@ static bool next_field(struct fields_at *at, struct field *f, bool *bad, struct 
  * nothing is written). False: the error is written. */
 static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, struct reply *out)
 {
-    struct fields_at at = {.a = a, .next = 2};
+    struct field_parser at = {.a = a, .next = 2};
     struct field f;
     bool bad;
     for (*count = *size = 0; next_field(&at, &f, &bad, out); ++*count) {
@@ -107,40 +107,40 @@ static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, 
 
 /* ---- the string ---- */
 
-#define PIECES (COMMAND_VALUE_MAX / CONTENT_PIECE + 1) /* a field may begin in the last byte */
+#define CHUNKS_MAX (COMMAND_VALUE_MAX / STRING_VALUE_CHUNK + 1) /* a field may begin in the last byte */
 
-struct pieces {
+struct chunk_cache {
     struct view *v;
     struct object o;
-    uint8_t *piece[PIECES]; /* CONTENT_PIECE bytes; NULL: not touched yet */
-    bool changed[PIECES];
+    uint8_t *chunk[CHUNKS_MAX]; /* CONTENT_PIECE bytes; NULL: not touched yet */
+    bool changed[CHUNKS_MAX];
 };
 
 /* NULL: the view missed. */
-static uint8_t *byte_of(struct pieces *p, size_t at)
+static uint8_t *byte_of(struct chunk_cache *p, size_t at)
 {
-    size_t number = at / CONTENT_PIECE, from = number * CONTENT_PIECE, had = content_size(&p->o);
-    if (!p->piece[number]) {
-        size_t left = from < had ? had - from : 0;
-        struct buf room = {0};
-        if (!content_read(p->v, &p->o, left ? from : 0, left < CONTENT_PIECE ? left : CONTENT_PIECE,
-                          &room)) {
-            buf_deinit(&room);
+    size_t number = at / STRING_VALUE_CHUNK, from = number * STRING_VALUE_CHUNK, old_size = string_value_size(&p->o);
+    if (!p->chunk[number]) {
+        size_t left = from < old_size ? old_size - from : 0;
+        struct buf scratch = {0};
+        if (!string_value_read(p->v, &p->o, left ? from : 0, left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK,
+                          &scratch)) {
+            buf_deinit(&scratch);
             return NULL;
         }
-        p->piece[number] = mem_zalloc(CONTENT_PIECE);
-        if (room.size) memcpy(p->piece[number], room.data, room.size);
-        buf_deinit(&room);
+        p->chunk[number] = mem_zalloc(STRING_VALUE_CHUNK);
+        if (scratch.size) memcpy(p->chunk[number], scratch.data, scratch.size);
+        buf_deinit(&scratch);
     }
-    return p->piece[number] + at % CONTENT_PIECE;
+    return p->chunk[number] + at % STRING_VALUE_CHUNK;
 }
 
 /* The field's bits, as they are or, if `set`, with others in their place. False: the view missed.
  */
-static bool field_bits(struct pieces *p, const struct field *f, uint64_t *bits, bool set)
+static bool field_bits(struct chunk_cache *p, const struct field *f, uint64_t *bits, bool set)
 {
     size_t first = (size_t)f->offset / 8, last = (size_t)(f->offset + f->width - 1) / 8;
-    unsigned behind = 7 - (unsigned)(f->offset + f->width - 1) % 8;
+    unsigned trailing_bits = 7 - (unsigned)(f->offset + f->width - 1) % 8;
     unsigned __int128 all = 0, mask = ((unsigned __int128)1 << f->width) - 1;
     for (size_t i = first; i <= last; i++) {
         const uint8_t *byte = byte_of(p, i);
@@ -148,32 +148,32 @@ static bool field_bits(struct pieces *p, const struct field *f, uint64_t *bits, 
         all = all << 8 | *byte;
     }
     if (!set) {
-        *bits = (uint64_t)(all >> behind & mask);
+        *bits = (uint64_t)(all >> trailing_bits & mask);
         return true;
     }
-    all = (all & ~(mask << behind)) | (*bits & mask) << behind;
+    all = (all & ~(mask << trailing_bits)) | (*bits & mask) << trailing_bits;
     for (size_t i = last + 1; i-- > first; all >>= 8) {
         *byte_of(p, i) = (uint8_t)all;
-        p->changed[i / CONTENT_PIECE] = true;
+        p->changed[i / STRING_VALUE_CHUNK] = true;
     }
     return true;
 }
 
 /* Makes the string at least `size` long, with what has changed. */
-static bool write_back(struct pieces *p, size_t size)
+static bool write_back(struct chunk_cache *p, size_t size)
 {
-    size_t had = content_size(&p->o);
-    if (size > had) {
+    size_t old_size = string_value_size(&p->o);
+    if (size > old_size) {
         if (!byte_of(p, size - 1)) return false;
-        p->changed[(size - 1) / CONTENT_PIECE] = true;
+        p->changed[(size - 1) / STRING_VALUE_CHUNK] = true;
     } else {
-        size = had;
+        size = old_size;
     }
-    for (size_t i = 0; i * CONTENT_PIECE < size; i++) {
-        size_t at = i * CONTENT_PIECE, left = size - at;
+    for (size_t i = 0; i * STRING_VALUE_CHUNK < size; i++) {
+        size_t at = i * STRING_VALUE_CHUNK, left = size - at;
         if (!p->changed[i]) continue;
-        struct bytes piece = bytes_of(p->piece[i], left < CONTENT_PIECE ? left : CONTENT_PIECE);
-        if (!content_write(p->v, &p->o, at, piece)) return false;
+        struct bytes chunk = bytes_of(p->chunk[i], left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK);
+        if (!string_value_write(p->v, &p->o, at, chunk)) return false;
         if (object_get(p->v, p->o.key, &p->o) == OBJECT_MISSED) return false;
     }
     return true;
@@ -181,45 +181,45 @@ static bool write_back(struct pieces *p, size_t size)
 
 /* ---- doing it ---- */
 
-static int64_t meaning(const struct field *f, uint64_t bits)
+static int64_t field_value(const struct field *f, uint64_t bits)
 {
     unsigned spare = 64 - f->width;
     return f->is_signed ? (int64_t)(bits << spare) >> spare : (int64_t)bits;
 }
 
 /* What is stored for `wanted`. False: it does not fit, and is not to be stored. */
-static bool fit(const struct field *f, __int128 wanted, uint64_t *bits)
+static bool apply_overflow(const struct field *f, __int128 result, uint64_t *bits)
 {
-    __int128 most = ((__int128)1 << (f->width - f->is_signed)) - 1,
-             least = f->is_signed ? -most - 1 : 0;
-    bool fits = wanted >= least && wanted <= most;
+    __int128 max = ((__int128)1 << (f->width - f->is_signed)) - 1,
+             min = f->is_signed ? -max - 1 : 0;
+    bool fits = result >= min && result <= max;
     if (!fits && f->overflow == FIELD_FAIL) return false;
-    if (!fits && f->overflow == FIELD_SAT) wanted = wanted < least ? least : most;
-    *bits = (uint64_t)wanted & (uint64_t)(((__int128)1 << f->width) - 1);
+    if (!fits && f->overflow == FIELD_SAT) result = result < min ? min : max;
+    *bits = (uint64_t)result & (uint64_t)(((__int128)1 << f->width) - 1);
     return true;
 }
 
-static bool run_field(struct pieces *p, const struct field *f, struct reply *out)
+static bool run_field(struct chunk_cache *p, const struct field *f, struct reply *out)
 {
     uint64_t old, bits;
     if (!field_bits(p, f, &old, false)) return false;
-    __int128 wanted = meaning(f, old);
+    __int128 result = field_value(f, old);
     if (f->verb == FIELD_INCRBY)
-        wanted += f->value;
+        result += f->value;
     else if (f->verb == FIELD_SET)
-        wanted = f->is_signed ? (__int128)f->value : (__int128)(uint64_t)f->value;
-    if (!fit(f, wanted, &bits)) {
+        result = f->is_signed ? (__int128)f->value : (__int128)(uint64_t)f->value;
+    if (!apply_overflow(f, result, &bits)) {
         reply_nil(out);
         return true;
     }
-    reply_i64(out, meaning(f, f->verb == FIELD_INCRBY ? bits : old));
+    reply_i64(out, field_value(f, f->verb == FIELD_INCRBY ? bits : old));
     return f->verb == FIELD_GET || field_bits(p, f, &bits, true);
 }
 
 static void run(struct view *v, const struct cmd_args *a, bool readonly, struct reply *out)
 {
-    struct pieces p = {.v = v};
-    struct fields_at at = {.a = a, .next = 2};
+    struct chunk_cache p = {.v = v};
+    struct field_parser at = {.a = a, .next = 2};
     struct field f;
     size_t count, size;
     bool bad, read = true;
@@ -233,7 +233,7 @@ static void run(struct view *v, const struct cmd_args *a, bool readonly, struct 
     reply_array(out, count);
     while (read && next_field(&at, &f, &bad, out)) read = run_field(&p, &f, out);
     if (read && size) (void)write_back(&p, size);
-    for (size_t i = 0; i < PIECES; i++) mem_free(p.piece[i]);
+    for (size_t i = 0; i < CHUNKS_MAX; i++) mem_free(p.chunk[i]);
 }
 
 void bitfield_command(struct view *v, const struct cmd_args *a, struct reply *out)

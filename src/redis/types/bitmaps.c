@@ -24,15 +24,15 @@ bool bits_offset(struct bytes text, unsigned width, int64_t *offset, struct repl
 
 /* Some bytes of a string, borrowed where it is short. False: the view missed. */
 static bool read_bytes(struct view *v, const struct object *o, size_t from, size_t size,
-                       struct buf *room, struct bytes *bytes)
+                       struct buf *scratch, struct bytes *bytes)
 {
     if (!o->objid) {
         *bytes = bytes_of(o->string.data + from, size);
         return true;
     }
-    buf_clear(room);
-    if (!content_read(v, o, from, size, room)) return false;
-    *bytes = buf_bytes(room);
+    buf_clear(scratch);
+    if (!string_value_read(v, o, from, size, scratch)) return false;
+    *bytes = buf_bytes(scratch);
     return true;
 }
 
@@ -41,13 +41,13 @@ static bool read_bytes(struct view *v, const struct object *o, size_t from, size
 /* 0 beyond the end. False: the view missed. */
 static bool byte_at(struct view *v, const struct object *o, size_t at, uint8_t *byte)
 {
-    struct buf room = {0};
+    struct buf scratch = {0};
     struct bytes one;
     *byte = 0;
-    if (at >= content_size(o)) return true;
-    bool read = read_bytes(v, o, at, 1, &room, &one);
+    if (at >= string_value_size(o)) return true;
+    bool read = read_bytes(v, o, at, 1, &scratch, &one);
     if (read) *byte = one.data[0];
-    buf_deinit(&room);
+    buf_deinit(&scratch);
     return read;
 }
 
@@ -66,7 +66,7 @@ static void bits_setbit(struct view *v, const struct cmd_args *a, struct reply *
     size_t at = (size_t)offset / 8;
     if (!byte_at(v, &o, at, &old)) return;
     uint8_t mask = (uint8_t)(0x80 >> offset % 8), byte = bit ? old | mask : old & (uint8_t)~mask;
-    if ((byte != old || at >= content_size(&o)) && !content_write(v, &o, at, bytes_of(&byte, 1)))
+    if ((byte != old || at >= string_value_size(&o)) && !string_value_write(v, &o, at, bytes_of(&byte, 1)))
         return;
     reply_i64(out, (old & mask) != 0);
 }
@@ -90,25 +90,25 @@ struct span {
     bool crossed;     /* both from the end, and the start behind the end */
 };
 
-static int64_t from_end(int64_t place, int64_t size)
+static int64_t from_end(int64_t index, int64_t size)
 {
-    if (place < 0) place += size;
-    return place < 0 ? 0 : place;
+    if (index < 0) index += size;
+    return index < 0 ? 0 : index;
 }
 
 /* `words` are the arguments. False: the error is written. */
-static bool parse_span(const struct bytes *words, uint32_t count, size_t size, struct span *s,
+static bool parse_span(const struct bytes *args, uint32_t count, size_t size, struct span *s,
                        struct reply *out)
 {
     int64_t start = 0, end = -1, units = (int64_t)size, bits = 8;
-    if (count <= 3 && ((count > 0 && !bytes_to_i64(words[0], &start)) ||
-                       (count > 1 && !bytes_to_i64(words[1], &end)))) {
+    if (count <= 3 && ((count > 0 && !bytes_to_i64(args[0], &start)) ||
+                       (count > 1 && !bytes_to_i64(args[1], &end)))) {
         reply_error(out, ERR_NOT_INTEGER);
         return false;
     }
-    if (count == 3 && bytes_equal_nocase(words[2], "bit")) {
+    if (count == 3 && bytes_equal_nocase(args[2], "bit")) {
         units *= 8, bits = 1;
-    } else if (count > 3 || (count == 3 && !bytes_equal_nocase(words[2], "byte"))) {
+    } else if (count > 3 || (count == 3 && !bytes_equal_nocase(args[2], "byte"))) {
         reply_error(out, ERR_SYNTAX);
         return false;
     }
@@ -135,7 +135,7 @@ static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply
 {
     struct object o;
     struct span s;
-    struct buf room = {0};
+    struct buf scratch = {0};
     struct bytes bytes;
 
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
@@ -147,19 +147,19 @@ static void bits_bitcount(struct view *v, const struct cmd_args *a, struct reply
         reply_error(out, ERR_SYNTAX);
         return;
     }
-    if (!parse_span(a->v + 2, a->count - 2, content_size(&o), &s, out)) return;
+    if (!parse_span(a->v + 2, a->count - 2, string_value_size(&o), &s, out)) return;
     if (s.from >= s.to || s.crossed) {
         reply_i64(out, 0);
         return;
     }
     size_t first = (size_t)s.from / 8, last = (size_t)(s.to - 1) / 8;
-    if (read_bytes(v, &o, first, last - first + 1, &room, &bytes)) {
+    if (read_bytes(v, &o, first, last - first + 1, &scratch, &bytes)) {
         unsigned before = bytes.data[0] >> (8 - s.from % 8),
-                 behind = bytes.data[last - first] & 0xffu >> ((s.to - 1) % 8 + 1);
+                 after = bytes.data[last - first] & 0xffu >> ((s.to - 1) % 8 + 1);
         reply_i64(out, (int64_t)count_ones(bytes) - __builtin_popcount(before) -
-                           __builtin_popcount(behind));
+                           __builtin_popcount(after));
     }
-    buf_deinit(&room);
+    buf_deinit(&scratch);
 }
 
 /* The first place in [from, to) where there is `bit`, or `to`. */
@@ -184,20 +184,20 @@ static int64_t find_bit(struct bytes s, int64_t from, int64_t to, bool bit)
  * missed. */
 static bool search(struct view *v, const struct object *o, struct span s, bool bit, int64_t *found)
 {
-    struct buf room = {0};
-    size_t step = CONTENT_PIECE, size = (size_t)(s.to + 7) / 8;
+    struct buf scratch = {0};
+    size_t step = STRING_VALUE_CHUNK, size = (size_t)(s.to + 7) / 8;
     *found = s.from;
     while (*found < s.to) {
         struct bytes part;
         size_t first = (size_t)*found / 8, n = size - first < step ? size - first : step;
         int64_t base = (int64_t)first * 8, end = base + (int64_t)n * 8;
         if (end > s.to) end = s.to;
-        if (!read_bytes(v, o, first, n, &room, &part)) break;
+        if (!read_bytes(v, o, first, n, &scratch, &part)) break;
         *found = base + find_bit(part, *found - base, end - base, bit);
         if (*found < end) break;
         step *= 2;
     }
-    buf_deinit(&room);
+    buf_deinit(&scratch);
     return !v->missed;
 }
 
@@ -220,7 +220,7 @@ static void bits_bitpos(struct view *v, const struct cmd_args *a, struct reply *
         reply_i64(out, bit ? -1 : 0);
         return;
     }
-    if (!parse_span(a->v + 3, a->count - 3, content_size(&o), &s, out)) return;
+    if (!parse_span(a->v + 3, a->count - 3, string_value_size(&o), &s, out)) return;
     if (!search(v, &o, s, bit, &found)) return;
     /* Behind a string without an end that was asked for, there are zeros. */
     bool zeros_follow = !bit && a->count < 5 && s.from < s.to;
@@ -246,24 +246,24 @@ static const char *const bitop_names[] = {"AND",  "OR",    "XOR",   "NOT",
 /* Of sources that were read so far: `all` is the first one combined with the others, `more` what
  * the others have between them (DIFF, DIFF1, ANDOR) or what was there twice (ONE). All are filled
  * up with zeros to the same size, a multiple of 8. */
-struct folding {
+struct bitop_state {
     struct buf all, more, source;
     size_t size; /* of the longest source */
 };
 
 #define FOLD_BYTES_PER_NS 4
 
-static void fill_up(struct buf *b, size_t size)
+static void zero_pad(struct buf *b, size_t size)
 {
     if (b->size >= size) return;
     memset(buf_reserve(b, size - b->size), 0, size - b->size);
     b->size = size;
 }
 
-static void fold(struct folding *f, enum bitop op)
+static void fold(struct bitop_state *f, enum bitop op)
 {
     size_t size = (f->size + 7) / 8 * 8, n = size / 8;
-    fill_up(&f->all, size), fill_up(&f->more, size), fill_up(&f->source, size);
+    zero_pad(&f->all, size), zero_pad(&f->more, size), zero_pad(&f->source, size);
     uint64_t *all = (void *)f->all.data, *more = (void *)f->more.data;
     const uint64_t *source = (const void *)f->source.data;
     switch (op) {
@@ -284,10 +284,10 @@ static void fold(struct folding *f, enum bitop op)
     }
 }
 
-static void fold_end(struct folding *f, enum bitop op)
+static void fold_end(struct bitop_state *f, enum bitop op)
 {
     size_t n = (f->size + 7) / 8;
-    fill_up(&f->all, n * 8), fill_up(&f->more, n * 8);
+    zero_pad(&f->all, n * 8), zero_pad(&f->more, n * 8);
     uint64_t *all = (void *)f->all.data;
     const uint64_t *more = (const void *)f->more.data;
     if (op == BITOP_NOT)
@@ -301,16 +301,16 @@ static void fold_end(struct folding *f, enum bitop op)
 }
 
 /* False: the view missed, or an error is written. */
-static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, struct folding *f,
+static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, struct bitop_state *f,
                      struct reply *out)
 {
     for (uint32_t i = 3; i < a->count; i++) {
         struct object o;
         struct buf *into = i == 3 ? &f->all : &f->source;
         if (object_get_typed(v, a->v[i], OBJECT_STRING, &o, out) == OBJECT_MISSED) return false;
-        size_t size = content_size(&o);
+        size_t size = string_value_size(&o);
         buf_clear(into);
-        if (!content_read(v, &o, 0, size, into)) return false;
+        if (!string_value_read(v, &o, 0, size, into)) return false;
         if (size > f->size) f->size = size;
         if (i == 3) continue;
         /* A short source costs as much as the longest one, because it is filled up with zeros. */
@@ -323,11 +323,11 @@ static bool fold_all(struct view *v, const struct cmd_args *a, enum bitop op, st
 
 static void combine(struct view *v, const struct cmd_args *a, enum bitop op, struct reply *out)
 {
-    struct folding f = {0};
+    struct bitop_state f = {0};
     struct object target;
     if (fold_all(v, a, op, &f, out) && object_get(v, a->v[2], &target) == OBJECT_OK) {
         if (f.size)
-            content_put(v, &target, bytes_of(f.all.data, f.size), -1);
+            string_value_put(v, &target, bytes_of(f.all.data, f.size), -1);
         else
             object_delete(v, &target);
         reply_i64(out, (int64_t)f.size);
@@ -354,7 +354,7 @@ static void bits_bitop(struct view *v, const struct cmd_args *a, struct reply *o
 
 #define BITS(name, arity, flags, first, last, fn, since, complexity, summary, syntax)              \
     {                                                                                              \
-        name, NULL, arity, flags, first, last, 1, CMD_SPREAD_NONE, fn, "bitmap", since,            \
+        name, NULL, arity, flags, first, last, 1, CMD_FANOUT_NONE, fn, "bitmap", since,            \
             complexity, summary, syntax                                                            \
     }
 

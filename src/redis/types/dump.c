@@ -10,7 +10,7 @@
 
 /* ---- values ---- */
 
-struct putting {
+struct dump_writer {
     struct buf *out;
     struct dump_part *part;
     size_t end; /* of `out`: then the part has enough */
@@ -18,22 +18,22 @@ struct putting {
 
 static bool put_string(struct view *v, const struct object *o, struct buf *out)
 {
-    struct buf room = {0};
+    struct buf scratch = {0};
     struct bytes value;
-    bool found = content_whole(v, o, &room, &value);
+    bool found = string_value_get(v, o, &scratch, &value);
     if (found) rdb_put_string(out, value);
-    buf_deinit(&room);
+    buf_deinit(&scratch);
     return found;
 }
 
 /* ---- hashes ---- */
 
-struct putting_fields {
+struct hash_writer {
     struct view *view;
     const struct object *o;
-    struct putting to;
+    struct dump_writer to;
     int64_t first_ms; /* when the first field expires; 0: none does */
-    uint64_t place;
+    uint64_t position;
     bool begun;
 };
 
@@ -41,12 +41,12 @@ struct putting_fields {
 static int64_t first_expiry(struct view *v, const struct object *o)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint8_t now[8];
     if (!o->maps) return 0;
     be64_put(now, (uint64_t)v->now_ms);
-    collection_of(v, o, &c);
-    bool found = elements_from(&c.map[1], bytes_of(now, sizeof now), &p);
+    collection_open(v, o, &c);
+    bool found = counted_map_seek(&c.map[1], bytes_of(now, sizeof now), &p);
     int64_t ms = found ? (int64_t)be64_get(p.key.data) : 0;
     collection_end(&c);
     return ms;
@@ -55,16 +55,16 @@ static int64_t first_expiry(struct view *v, const struct object *o)
 /* Fields of one place come together: a part ends between places, and the next begins there. */
 static bool put_field(void *ctx, struct bytes name, struct bytes value)
 {
-    struct putting_fields *f = ctx;
+    struct hash_writer *f = ctx;
     struct buf *out = f->to.out;
-    uint64_t place = fields_place(f->o, name);
+    uint64_t position = fields_scan_position(f->o, name);
     int64_t expire_ms = -1;
-    if (f->begun && out->size >= f->to.end && place != f->place) {
-        f->to.part->next = place + 1;
+    if (f->begun && out->size >= f->to.end && position != f->position) {
+        f->to.part->next = position + 1;
         return false;
     }
     f->begun = true;
-    f->place = place;
+    f->position = position;
     if (f->first_ms) {
         (void)fields_expiry(f->view, f->o, name, &expire_ms);
         rdb_put_length(out, expire_ms < 0 ? 0 : (uint64_t)(expire_ms - f->first_ms) + 1);
@@ -74,13 +74,13 @@ static bool put_field(void *ctx, struct bytes name, struct bytes value)
     return true;
 }
 
-static bool put_hash(struct view *v, const struct object *o, const struct putting *to)
+static bool put_hash(struct view *v, const struct object *o, const struct dump_writer *to)
 {
     uint64_t count, from = to->part->from;
-    struct putting_fields f = {.view = v, .o = o, .to = *to, .first_ms = first_expiry(v, o)};
+    struct hash_writer f = {.view = v, .o = o, .to = *to, .first_ms = first_expiry(v, o)};
     if (!fields_count(v, o, &count)) return false;
     if (!from && count) {
-        buf_u8(to->out, f.first_ms ? RDB_HASH_TIMES : RDB_HASH);
+        buf_u8(to->out, f.first_ms ? RDB_HASH_TTL : RDB_HASH);
         if (f.first_ms) buf_u64(to->out, (uint64_t)f.first_ms);
         rdb_put_length(to->out, count);
     }
@@ -89,7 +89,7 @@ static bool put_hash(struct view *v, const struct object *o, const struct puttin
 
 /* ---- what lies in maps ---- */
 
-static void put_item(const struct object *o, const struct elements_place *p, struct buf *out)
+static void put_item(const struct object *o, const struct counted_map_cursor *p, struct buf *out)
 {
     uint64_t bits;
     struct zset_entry e;
@@ -106,15 +106,15 @@ static void put_item(const struct object *o, const struct elements_place *p, str
 }
 
 /* Item after item, in the order of the first map. */
-static bool put_items(struct view *v, const struct object *o, struct putting *to)
+static bool put_items(struct view *v, const struct object *o, struct dump_writer *to)
 {
     struct collection c;
-    struct elements_place p;
-    collection_of(v, o, &c);
-    struct elements *e = &c.map[0];
+    struct counted_map_cursor p;
+    collection_open(v, o, &c);
+    struct counted_map *e = &c.map[0];
     uint64_t rank = to->part->from;
-    bool more = rank < e->count && elements_at(e, rank, &p);
-    for (; more && to->out->size < to->end; more = elements_next(e, &p), rank++)
+    bool more = rank < e->count && counted_map_at(e, rank, &p);
+    for (; more && to->out->size < to->end; more = counted_map_next(e, &p), rank++)
         put_item(o, &p, to->out);
     if (rank < e->count) to->part->next = rank;
     collection_end(&c);
@@ -127,8 +127,8 @@ bool dump_put(struct view *v, const struct object *o, struct dump_part *part, st
                                                [OBJECT_LIST] = RDB_LIST,
                                                [OBJECT_SET] = RDB_SET,
                                                [OBJECT_ZSET] = RDB_ZSET};
-    struct putting to = {out, part,
-                         part->most < SIZE_MAX - out->size ? out->size + part->most : SIZE_MAX};
+    struct dump_writer to = {out, part,
+                         part->bytes_max < SIZE_MAX - out->size ? out->size + part->bytes_max : SIZE_MAX};
     part->next = 0;
     if (o->type == OBJECT_HASH) return put_hash(v, o, &to);
     if (o->type == OBJECT_STREAM) return stream_dump(v, o, part, to.end, out);
@@ -141,8 +141,8 @@ bool dump_put(struct view *v, const struct object *o, struct dump_part *part, st
 
 void dump_put_footer(struct buf *out)
 {
-    bool times = out->data[0] == RDB_HASH_TIMES;
-    buf_u16(out, times ? RDB_VERSION_TIMES : RDB_VERSION);
+    bool times = out->data[0] == RDB_HASH_TTL;
+    buf_u16(out, times ? RDB_VERSION_FIELD_TTL : RDB_VERSION);
     buf_u64(out, rdb_crc64(0, buf_bytes(out)));
 }
 
@@ -153,7 +153,7 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
 {
     struct object o;
     struct buf payload = {0};
-    struct dump_part all = {.most = v->memory_max};
+    struct dump_part all = {.bytes_max = v->memory_max};
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
     bool read = dump_put(v, &o, &all, &payload);
@@ -166,7 +166,7 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
     buf_deinit(&payload);
 }
 
-struct restoring {
+struct restore_args {
     struct bytes payload;
     int64_t ttl;
     bool replace, absolute;
@@ -185,10 +185,10 @@ static bool parse_hint(struct bytes word, struct bytes value, struct reply *out)
 }
 
 /* As Redis: one of the two hints only, and what has no value is an unknown word. */
-static bool parse_restore(const struct cmd_args *a, struct restoring *r, struct reply *out)
+static bool parse_restore(const struct cmd_args *a, struct restore_args *r, struct reply *out)
 {
     bool hinted = false;
-    *r = (struct restoring){.payload = a->v[3]};
+    *r = (struct restore_args){.payload = a->v[3]};
     for (uint32_t i = 4; i < a->count; i++) {
         struct bytes word = a->v[i];
         bool hint = bytes_equal_nocase(word, "idletime") || bytes_equal_nocase(word, "freq");
@@ -207,7 +207,7 @@ static bool parse_restore(const struct cmd_args *a, struct restoring *r, struct 
 }
 
 /* The commands that a value is made by, and no other. */
-static const struct command *maker(const struct cmd_args *a)
+static const struct command *find_restore_command(const struct cmd_args *a)
 {
     static const char *const verb[] = {"set",  "rpush",  "sadd",   "zadd",   "hset",
                                        "xadd", "xsetid", "xgroup", "xclaim", "hpexpireat"};
@@ -217,46 +217,46 @@ static const struct command *maker(const struct cmd_args *a)
 }
 
 /* One command, its key put in. False: missed, or refused. */
-static bool make(struct view *v, struct bytes key, struct bytes command, struct buf *words)
+static bool replay_command(struct view *v, struct bytes key, struct bytes command, struct buf *arg_buffer)
 {
-    struct buf said = {0};
+    struct buf reply_bytes = {0};
     struct reader r = reader_of(command);
     struct cmd_args a = {0};
-    while (reader_left(&r)) (void)reader_blob(&r), a.count++;
+    while (reader_remaining(&r)) (void)reader_blob(&r), a.count++;
     if (r.bad || a.count < 3) return false;
-    buf_clear(words);
-    a.v = (struct bytes *)(void *)buf_reserve(words, a.count * sizeof *a.v);
+    buf_clear(arg_buffer);
+    a.v = (struct bytes *)(void *)buf_reserve(arg_buffer, a.count * sizeof *a.v);
     r = reader_of(command);
     for (uint32_t i = 0; i < a.count; i++) a.v[i] = reader_blob(&r);
-    const struct command *c = maker(&a);
+    const struct command *c = find_restore_command(&a);
     if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
     a.v[c->first] = key;
-    c->fn(v, &a, &(struct reply){&said, 2});
-    bool good = !v->missed && said.size && said.data[0] != '-';
-    buf_deinit(&said);
+    c->fn(v, &a, &(struct reply){&reply_bytes, 2});
+    bool good = !v->missed && reply_bytes.size && reply_bytes.data[0] != '-';
+    buf_deinit(&reply_bytes);
     return good;
 }
 
-static bool make_all(struct view *v, struct bytes key, struct bytes commands)
+static bool replay_commands(struct view *v, struct bytes key, struct bytes commands)
 {
-    struct buf words = {0};
+    struct buf arg_buffer = {0};
     struct reader r = reader_of(commands);
     bool good = true;
-    while (good && reader_left(&r)) good = make(v, key, reader_blob(&r), &words);
-    buf_deinit(&words);
+    while (good && reader_remaining(&r)) good = replay_command(v, key, reader_blob(&r), &arg_buffer);
+    buf_deinit(&arg_buffer);
     return good && !r.bad;
 }
 
-static void restore(struct view *v, const struct restoring *r, struct object *o, struct reply *out)
+static void restore(struct view *v, const struct restore_args *r, struct object *o, struct reply *out)
 {
     struct view_mark mark = view_mark(v);
     struct bytes key = o->key, commands = bytes_of(r->payload.data + 1, r->payload.size - 1);
     int64_t expire_ms = !r->ttl ? -1 : r->absolute ? r->ttl : v->now_ms + r->ttl;
     object_delete(v, o);
     if (expire_ms < 0 || expire_ms >= v->now_ms) {
-        bool made = make_all(v, key, commands);
+        bool replayed = replay_commands(v, key, commands);
         if (v->missed) return;
-        if (!made) {
+        if (!replayed) {
             view_rewind(v, mark);
             return reply_error(out, "ERR Bad data format");
         }
@@ -269,7 +269,7 @@ static void restore(struct view *v, const struct restoring *r, struct object *o,
 /* RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
 static void cmd_restore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct restoring r;
+    struct restore_args r;
     struct object o;
     if (!parse_restore(a, &r, out) || object_get(v, a->v[1], &o) != OBJECT_OK) return;
     if (o.type != OBJECT_NONE && !r.replace)

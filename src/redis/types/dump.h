@@ -7,7 +7,7 @@
 
 struct dump_part {
     uint64_t from; /* 0: the beginning; else what `next` was */
-    size_t most;   /* bytes, or so; a string is never divided */
+    size_t bytes_max;   /* bytes, or so; a string is never divided */
     uint64_t next; /* is set; 0: that was all */
 };
 

@@ -8,20 +8,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static struct earth_point point_of(double score)
+static struct geohash_point point_of(double score)
 {
-    return earth_decode(fabs(score) < 0x1p63 ? (uint64_t)(int64_t)score : 0);
+    return geohash_decode(fabs(score) < 0x1p63 ? (uint64_t)(int64_t)score : 0);
 }
 
 /* ---- arguments ---- */
 
-static bool parse_point(const struct bytes longitude_latitude[2], struct earth_point *p,
+static bool parse_point(const struct bytes longitude_latitude[2], struct geohash_point *p,
                         struct reply *out)
 {
     if (!zset_score_parse(longitude_latitude[0], &p->longitude) ||
         !zset_score_parse(longitude_latitude[1], &p->latitude))
         return reply_error(out, ERR_NOT_FLOAT), false;
-    if (fabs(p->longitude) <= EARTH_LONGITUDE_MAX && fabs(p->latitude) <= EARTH_LATITUDE_MAX)
+    if (fabs(p->longitude) <= GEOHASH_LONGITUDE_MAX && fabs(p->latitude) <= GEOHASH_LATITUDE_MAX)
         return true;
     return reply_errorf(out, "ERR invalid longitude,latitude pair %f,%f", p->longitude,
                         p->latitude),
@@ -47,7 +47,7 @@ static void reply_distance(struct reply *out, double distance)
     reply_bulk(out, bytes_of(text, (size_t)size));
 }
 
-static void reply_point(struct reply *out, struct earth_point p)
+static void reply_point(struct reply *out, struct geohash_point p)
 {
     reply_array(out, 2);
     reply_human(out, (long double)p.longitude);
@@ -60,7 +60,7 @@ static void reply_point(struct reply *out, struct earth_point p)
 static void cmd_geoadd(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct earth_point p;
+    struct geohash_point p;
     bool nx = false, xx = false, ch = false;
     int64_t added = 0, changed = 0;
     uint32_t first = 2;
@@ -82,10 +82,10 @@ static void cmd_geoadd(struct view *v, const struct cmd_args *a, struct reply *o
     for (uint32_t i = first; i < a->count && !v->missed; i += 3) {
         struct zset_found f;
         (void)parse_point(a->v + i, &p, out);
-        struct zset_entry x = {(double)earth_encode(p, EARTH_LATITUDE_MAX), a->v[i + 2]};
-        bool there = zset_look(&c, x.member, &f);
-        if (there ? nx || f.score == x.score : xx) continue;
-        there ? changed++ : added++;
+        struct zset_entry x = {(double)geohash_encode(p, GEOHASH_LATITUDE_MAX), a->v[i + 2]};
+        bool exists = zset_lookup(&c, x.member, &f);
+        if (exists ? nx || f.score == x.score : xx) continue;
+        exists ? changed++ : added++;
         (void)zset_put(&c, &x, &f);
     }
     reply_i64(out, ch ? added + changed : added);
@@ -101,7 +101,7 @@ static void cmd_geodist(struct view *v, const struct cmd_args *a, struct reply *
     if (a->count == 5 && !parse_unit(a->v[4], &unit, out)) return;
     if (!zset_get(v, a->v[1], &c, out)) return;
     if (zset_find(&c, a->v[2], &from) && zset_find(&c, a->v[3], &to))
-        reply_distance(out, earth_distance(point_of(from), point_of(to)) / unit);
+        reply_distance(out, geohash_distance(point_of(from), point_of(to)) / unit);
     else
         reply_nil(out);
     collection_end(&c);
@@ -113,8 +113,8 @@ static void reply_geohash(struct reply *out, double score)
 {
     static const char letter[] = "0123456789bcdefghjkmnpqrstuvwxyz";
     char text[11];
-    uint64_t bits = earth_encode(point_of(score), 90);
-    for (int i = 0; i < 10; i++) text[i] = letter[bits >> (2 * EARTH_BITS - 5 * (i + 1)) & 31];
+    uint64_t bits = geohash_encode(point_of(score), 90);
+    for (int i = 0; i < 10; i++) text[i] = letter[bits >> (2 * GEOHASH_BITS - 5 * (i + 1)) & 31];
     text[10] = letter[0];
     reply_bulk(out, bytes_of(text, sizeof text));
 }
@@ -149,15 +149,15 @@ enum form { GEOSEARCH, GEOSEARCHSTORE, GEORADIUS, GEORADIUS_RO };
 
 struct search {
     enum form form;
-    struct earth_shape shape;
+    struct geohash_shape shape;
     double unit;
-    bool from, shaped; /* known: the center, the rest */
+    bool has_center, has_shape; /* known: the center, the rest */
     bool distances, hashes, points, any, ascending, descending, stores_distance;
     int64_t count;
     const struct bytes *to; /* NULL: answer */
 };
 
-struct found {
+struct match {
     struct zset_entry x;
     double distance; /* in the unit asked for */
 };
@@ -166,7 +166,7 @@ static bool parse_member(struct collection *c, struct bytes member, struct searc
                          struct reply *out)
 {
     double score;
-    s->from = true;
+    s->has_center = true;
     if (!c->map[0].count) return true; /* nothing will be found */
     if (zset_find(c, member, &score)) return s->shape.center = point_of(score), true;
     return reply_error(out, "ERR could not decode requested zset member"), false;
@@ -180,7 +180,7 @@ static bool parse_radius(const struct bytes *v, struct search *s, struct reply *
     if (radius < 0) return reply_error(out, "ERR radius cannot be negative"), false;
     if (!parse_unit(v[1], &s->unit, out)) return false;
     s->shape.radius = radius * s->unit;
-    return s->shaped = true;
+    return s->has_shape = true;
 }
 
 /* width height unit */
@@ -194,7 +194,7 @@ static bool parse_box(const struct bytes *v, struct search *s, struct reply *out
     if (!parse_unit(v[2], &s->unit, out)) return false;
     s->shape.width = width * s->unit;
     s->shape.height = height * s->unit;
-    return s->shape.box = s->shaped = true;
+    return s->shape.box = s->has_shape = true;
 }
 
 /* What GEOSEARCH says by options, and GEORADIUS by places. Returns how many words it took; 0: none
@@ -202,14 +202,14 @@ static bool parse_box(const struct bytes *v, struct search *s, struct reply *out
 static int parse_shape(struct collection *c, const struct bytes *v, uint32_t left, struct search *s,
                        bool *by_member, struct reply *out)
 {
-    bool known = s->from;
+    bool known = s->has_center;
     if (left > 1 && (!known || *by_member) && bytes_equal_nocase(v[0], "frommember"))
         return *by_member = true, parse_member(c, v[1], s, out) ? 2 : -1;
     if (left > 2 && !*by_member && bytes_equal_nocase(v[0], "fromlonlat"))
-        return s->from = true, parse_point(v + 1, &s->shape.center, out) ? 3 : -1;
+        return s->has_center = true, parse_point(v + 1, &s->shape.center, out) ? 3 : -1;
     if (left > 2 && !s->shape.box && bytes_equal_nocase(v[0], "byradius"))
         return parse_radius(v + 1, s, out) ? 3 : -1;
-    if (left > 3 && (!s->shaped || s->shape.box) && bytes_equal_nocase(v[0], "bybox"))
+    if (left > 3 && (!s->has_shape || s->shape.box) && bytes_equal_nocase(v[0], "bybox"))
         return parse_box(v + 1, s, out) ? 4 : -1;
     return 0;
 }
@@ -266,10 +266,10 @@ static bool check(const struct search *s, struct bytes name, struct reply *out)
     if (s->to && (s->distances || s->hashes || s->points))
         reply_errorf(out, "ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
                      s->form == GEOSEARCHSTORE ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS");
-    else if (!s->from)
+    else if (!s->has_center)
         reply_errorf(out, "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for %.*s",
                      (int)name.size, (const char *)name.data);
-    else if (!s->shaped)
+    else if (!s->has_shape)
         reply_errorf(out, "ERR exactly one of BYRADIUS and BYBOX can be specified for %.*s",
                      (int)name.size, (const char *)name.data);
     else if (s->any && !s->count)
@@ -281,7 +281,7 @@ static bool check(const struct search *s, struct bytes name, struct reply *out)
 
 static int nearest_first(const void *a, const void *b)
 {
-    const struct found *x = a, *y = b;
+    const struct match *x = a, *y = b;
     if (x->distance != y->distance) return x->distance < y->distance ? -1 : 1;
     return zset_compare(&x->x, &y->x);
 }
@@ -292,23 +292,23 @@ static int farthest_first(const void *a, const void *b)
 }
 
 /* All that lie in the shape, in the order asked for; the caller frees them. */
-static struct found *search(struct collection *c, const struct search *s, size_t *count)
+static struct match *search(struct collection *c, const struct search *s, size_t *count)
 {
-    struct elements *e = &c->map[0];
-    struct earth_range ranges[EARTH_RANGES];
-    unsigned n = earth_cover(&s->shape, ranges);
-    struct found *all = NULL;
-    size_t capacity = 0, most = s->any ? (size_t)s->count : SIZE_MAX;
+    struct counted_map *e = &c->map[0];
+    struct geohash_range ranges[GEOHASH_RANGES_MAX];
+    unsigned n = geohash_cover(&s->shape, ranges);
+    struct match *all = NULL;
+    size_t capacity = 0, max = s->any ? (size_t)s->count : SIZE_MAX;
     *count = 0;
-    for (unsigned i = 0; i < n && *count < most; i++) {
-        struct elements_place p;
-        uint8_t from[COLLECTION_ORDER];
-        be64_put(from, zset_order((double)ranges[i].from));
-        bool more = e->count && elements_from(e, bytes_of(from, sizeof from), &p);
-        for (; more && *count < most; more = elements_next(e, &p)) {
-            struct found f = {.x = zset_at(&p)};
+    for (unsigned i = 0; i < n && *count < max; i++) {
+        struct counted_map_cursor p;
+        uint8_t has_center[COLLECTION_PREFIX_SIZE];
+        be64_put(has_center, zset_order((double)ranges[i].from));
+        bool more = e->count && counted_map_seek(e, bytes_of(has_center, sizeof has_center), &p);
+        for (; more && *count < max; more = counted_map_next(e, &p)) {
+            struct match f = {.x = zset_at(&p)};
             if (f.x.score >= (double)ranges[i].to) break;
-            if (!earth_has(&s->shape, point_of(f.x.score), &f.distance)) continue;
+            if (!geohash_shape_contains(&s->shape, point_of(f.x.score), &f.distance)) continue;
             if (!view_allocates(e->rows->view, sizeof f)) break;
             f.distance /= s->unit;
             if (*count == capacity)
@@ -323,7 +323,7 @@ static struct found *search(struct collection *c, const struct search *s, size_t
     return all;
 }
 
-static void reply_found(struct reply *out, const struct search *s, const struct found *f)
+static void reply_found(struct reply *out, const struct search *s, const struct match *f)
 {
     unsigned with = s->distances + s->hashes + s->points;
     if (with) reply_array(out, with + 1);
@@ -334,7 +334,7 @@ static void reply_found(struct reply *out, const struct search *s, const struct 
 }
 
 static bool store_found(struct view *v, const struct object *to, const struct search *s,
-                        const struct found *all, size_t count)
+                        const struct match *all, size_t count)
 {
     if (!view_allocates(v, count * sizeof(struct zset_entry))) return false;
     struct zset_entry *entries = mem_alloc((count + 1) * sizeof *entries);
@@ -348,11 +348,11 @@ static bool store_found(struct view *v, const struct object *to, const struct se
     return ok;
 }
 
-static void answer(struct view *v, struct collection *c, const struct search *s,
+static void search_and_reply(struct view *v, struct collection *c, const struct search *s,
                    const struct object *to, struct reply *out)
 {
     size_t count;
-    struct found *all = search(c, s, &count);
+    struct match *all = search(c, s, &count);
     if (v->missed) {
         /* again */
     } else if (!s->to) {
@@ -373,9 +373,9 @@ static void run(struct view *v, const struct cmd_args *a, uint32_t key, uint32_t
     bool good = true;
     if (!zset_get(v, a->v[key], &c, out)) return;
     if (at == 5) good = parse_member(&c, a->v[2], s, out);
-    if (at == 6) good = s->from = parse_point(a->v + 2, &s->shape.center, out);
+    if (at == 6) good = s->has_center = parse_point(a->v + 2, &s->shape.center, out);
     if (at == 5 && !c.map[0].count)
-        s->shaped = true; /* Redis does not look at the radius then */
+        s->has_shape = true; /* Redis does not look at the radius then */
     else if (at >= 5)
         good = good && parse_radius(a->v + at - 2, s, out);
     good = good && parse_options(&c, a, at, s, out) && check(s, a->v[0], out);
@@ -383,7 +383,7 @@ static void run(struct view *v, const struct cmd_args *a, uint32_t key, uint32_t
         collection_end(&c);
         if (object_get(v, *s->to, &to) == OBJECT_MISSED || !zset_get(v, a->v[key], &c, out)) return;
     }
-    if (good && !v->missed) answer(v, &c, s, &to, out);
+    if (good && !v->missed) search_and_reply(v, &c, s, &to, out);
     collection_end(&c);
 }
 

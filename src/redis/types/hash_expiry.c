@@ -12,7 +12,7 @@ struct expiry { /* as a command gives it */
     bool absolute;
 };
 
-struct fields_named {
+struct field_args {
     const struct bytes *v;
     uint32_t count;
 };
@@ -21,17 +21,17 @@ struct fields_named {
 
 /* FIELDS numfields field [field ...], from argument `at` to the end; each of `step` words. */
 static bool parse_fields(const struct cmd_args *a, uint32_t at, uint32_t step,
-                         const char *not_count, struct fields_named *f, struct reply *out)
+                         const char *count_error, struct field_args *f, struct reply *out)
 {
     int64_t n;
     if (at + 1 >= a->count || !bytes_equal_nocase(a->v[at], "fields"))
         reply_error(out, "ERR Mandatory argument FIELDS is missing or not at the right position");
     else if (!bytes_to_i64(a->v[at + 1], &n) || n < 1)
-        reply_error(out, not_count);
+        reply_error(out, count_error);
     else if (n > a->count || (uint64_t)n * step != a->count - at - 2)
         reply_error(out, "ERR The `numfields` parameter must match the number of arguments");
     else {
-        *f = (struct fields_named){a->v + at + 2, (uint32_t)n};
+        *f = (struct field_args){a->v + at + 2, (uint32_t)n};
         for (uint32_t i = 0; i < f->count * step; i += step)
             if (f->v[i].size > COMMAND_KEY_MAX)
                 return reply_error(out, "ERR field is longer than the limit of 64 KiB"), false;
@@ -66,7 +66,7 @@ static bool parse_condition(struct bytes word, enum condition *c)
     return false;
 }
 
-static bool holds(enum condition c, int64_t was_ms, int64_t ms)
+static bool condition_met(enum condition c, int64_t was_ms, int64_t ms)
 {
     switch (c) {
     case ONLY_NONE: return was_ms < 0;
@@ -94,7 +94,7 @@ static void expire(struct view *v, const struct cmd_args *a, const struct expiry
 {
     struct object o;
     struct fields_edit e;
-    struct fields_named f;
+    struct field_args f;
     enum condition condition;
     int64_t ms;
     if (!parse_time(v, a->v[2], x, &ms, out)) return;
@@ -108,7 +108,7 @@ static void expire(struct view *v, const struct cmd_args *a, const struct expiry
         struct bytes value;
         if (fields_edit_get(&e, f.v[i], &value, &was_ms) != VIEW_FOUND) {
             reply_i64(out, -2);
-        } else if (!holds(condition, was_ms, ms)) {
+        } else if (!condition_met(condition, was_ms, ms)) {
             reply_i64(out, 0);
         } else {
             expire_field(&e, f.v[i], ms);
@@ -143,7 +143,7 @@ static void cmd_hpersist(struct view *v, const struct cmd_args *a, struct reply 
 {
     struct object o;
     struct fields_edit e;
-    struct fields_named f;
+    struct field_args f;
     if (!parse_fields(a, 2, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
         return;
     reply_array(out, f.count);
@@ -151,9 +151,9 @@ static void cmd_hpersist(struct view *v, const struct cmd_args *a, struct reply 
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
         int64_t was_ms;
         struct bytes value;
-        bool there = fields_edit_get(&e, f.v[i], &value, &was_ms) == VIEW_FOUND;
-        if (there && was_ms >= 0) fields_expire(&e, f.v[i], -1);
-        reply_i64(out, !there ? -2 : was_ms >= 0 ? 1 : -1);
+        bool exists = fields_edit_get(&e, f.v[i], &value, &was_ms) == VIEW_FOUND;
+        if (exists && was_ms >= 0) fields_expire(&e, f.v[i], -1);
+        reply_i64(out, !exists ? -2 : was_ms >= 0 ? 1 : -1);
     }
     fields_end(&e);
 }
@@ -166,14 +166,14 @@ static void ttl(struct view *v, const struct cmd_args *a, int64_t unit_ms, int64
                 struct reply *out)
 {
     struct object o;
-    struct fields_named f;
+    struct field_args f;
     if (!parse_fields(a, 2, 1, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
         return;
     reply_array(out, f.count);
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
         int64_t ms;
-        bool there = fields_expiry(v, &o, f.v[i], &ms) == VIEW_FOUND;
-        reply_i64(out, !there ? -2 : ms < 0 ? -1 : (ms - base_ms + unit_ms - 1) / unit_ms);
+        bool exists = fields_expiry(v, &o, f.v[i], &ms) == VIEW_FOUND;
+        reply_i64(out, !exists ? -2 : ms < 0 ? -1 : (ms - base_ms + unit_ms - 1) / unit_ms);
     }
 }
 
@@ -199,11 +199,11 @@ static void cmd_hpexpiretime(struct view *v, const struct cmd_args *a, struct re
 
 /* ---- HGETEX and HSETEX ---- */
 
-enum keeping { DEFAULT, SET, KEEP }; /* KEEP: PERSIST of HGETEX, KEEPTTL of HSETEX */
+enum ttl_mode { DEFAULT, SET, KEEP }; /* KEEP: PERSIST of HGETEX, KEEPTTL of HSETEX */
 
 struct options {
-    const char *command, *keep, *only_one;
-    enum keeping keeping;
+    const char *command, *keep, *conflict_error;
+    enum ttl_mode ttl_mode;
     int64_t ms;
     bool none, all; /* FNX, FXX */
 };
@@ -227,8 +227,8 @@ static bool take_option(struct view *v, const struct cmd_args *a, uint32_t *at, 
         return reply_errorf(out, "ERR unknown argument: %.*s",
                             (int)(word.size < 128 ? word.size : 128), (const char *)word.data),
                false;
-    if (o->keeping != DEFAULT) return reply_error(out, o->only_one), false;
-    o->keeping = keep ? KEEP : SET;
+    if (o->ttl_mode != DEFAULT) return reply_error(out, o->conflict_error), false;
+    o->ttl_mode = keep ? KEEP : SET;
     ++*at;
     if (keep) return true;
     struct expiry x = times[i].x;
@@ -242,7 +242,7 @@ static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *o
 {
     struct object o;
     struct fields_edit e;
-    struct fields_named f;
+    struct field_args f;
     struct options x = {"hgetex",
                         "persist",
                         "ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified",
@@ -265,19 +265,19 @@ static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *o
             continue;
         }
         reply_bulk(out, value);
-        if (x.keeping != DEFAULT) expire_field(&e, f.v[i], x.ms);
+        if (x.ttl_mode != DEFAULT) expire_field(&e, f.v[i], x.ms);
     }
     fields_end(&e);
 }
 
 /* Are none of the fields there (or all)? */
-static bool presence_holds(struct view *v, const struct object *o, const struct options *x,
-                           const struct fields_named *f)
+static bool presence_condition_met(struct view *v, const struct object *o, const struct options *x,
+                           const struct field_args *f)
 {
     struct bytes value;
     for (uint32_t i = 0; i < f->count && (x->none || x->all); i++) {
-        bool there = fields_get(v, o, f->v[2 * i], &value) == VIEW_FOUND;
-        if (there ? x->none : x->all) return false;
+        bool exists = fields_get(v, o, f->v[2 * i], &value) == VIEW_FOUND;
+        if (exists ? x->none : x->all) return false;
     }
     return true;
 }
@@ -287,7 +287,7 @@ static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *o
 {
     struct object o;
     struct fields_edit e;
-    struct fields_named f;
+    struct field_args f;
     struct options x = {"hsetex",
                         "keepttl",
                         "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
@@ -309,15 +309,15 @@ static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *o
     }
     if (!parse_fields(a, at, 2, NOT_COUNT_READ, &f, out) || !fields_open(v, a->v[1], &o, out))
         return;
-    bool set = presence_holds(v, &o, &x, &f);
+    bool set = presence_condition_met(v, &o, &x, &f);
     if (v->missed) return;
     fields_begin(&e, v, &o);
     for (uint32_t i = 0; set && i < f.count && !v->missed; i++) {
         struct bytes old, name = f.v[2 * i];
         int64_t was_ms;
-        bool there = fields_edit_get(&e, name, &old, &was_ms) == VIEW_FOUND;
-        fields_put(&e, name, f.v[2 * i + 1], there);
-        if (x.keeping != KEEP) expire_field(&e, name, x.ms);
+        bool exists = fields_edit_get(&e, name, &old, &was_ms) == VIEW_FOUND;
+        fields_put(&e, name, f.v[2 * i + 1], exists);
+        if (x.ttl_mode != KEEP) expire_field(&e, name, x.ms);
     }
     fields_end(&e);
     reply_i64(out, set);

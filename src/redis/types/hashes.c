@@ -74,10 +74,10 @@ static void cmd_hsetnx(struct view *v, const struct cmd_args *a, struct reply *o
     struct object o;
     struct bytes old;
     if (!fields_fit(a, 2, 2, out) || !hash_get(v, a, &o, out)) return;
-    enum view_result there = fields_get(v, &o, a->v[2], &old);
+    enum view_result result = fields_get(v, &o, a->v[2], &old);
     if (v->missed) return;
-    if (there == VIEW_ABSENT) put_one(v, &o, a->v[2], a->v[3], false);
-    reply_i64(out, there == VIEW_ABSENT);
+    if (result == VIEW_ABSENT) put_one(v, &o, a->v[2], a->v[3], false);
+    reply_i64(out, result == VIEW_ABSENT);
 }
 
 /* HINCRBY key field delta -> the sum */
@@ -90,13 +90,13 @@ static void cmd_hincrby(struct view *v, const struct cmd_args *a, struct reply *
 
     if (!bytes_to_i64(a->v[3], &delta)) return reply_error(out, ERR_NOT_INTEGER);
     if (!fields_fit(a, 2, 2, out) || !hash_get(v, a, &o, out)) return;
-    enum view_result there = fields_get(v, &o, a->v[2], &old);
+    enum view_result result = fields_get(v, &o, a->v[2], &old);
     if (v->missed) return;
-    if (there == VIEW_FOUND && !bytes_to_i64(old, &was))
+    if (result == VIEW_FOUND && !bytes_to_i64(old, &was))
         return reply_error(out, "ERR hash value is not an integer");
     if (__builtin_add_overflow(was, delta, &sum)) return reply_error(out, ERR_OVERFLOW);
 
-    put_one(v, &o, a->v[2], bytes_of(text, reply_format_i64(text, sum)), there == VIEW_FOUND);
+    put_one(v, &o, a->v[2], bytes_of(text, reply_format_i64(text, sum)), result == VIEW_FOUND);
     reply_i64(out, sum);
 }
 
@@ -111,15 +111,15 @@ static void cmd_hincrbyfloat(struct view *v, const struct cmd_args *a, struct re
     if (!bytes_to_double(a->v[3], &delta)) return reply_error(out, ERR_NOT_FLOAT);
     if (isinf(delta)) return reply_error(out, "ERR value is NaN or Infinity");
     if (!fields_fit(a, 2, 2, out) || !hash_get(v, a, &o, out)) return;
-    enum view_result there = fields_get(v, &o, a->v[2], &old);
+    enum view_result result = fields_get(v, &o, a->v[2], &old);
     if (v->missed) return;
-    if (there == VIEW_FOUND && !bytes_to_double(old, &was))
+    if (result == VIEW_FOUND && !bytes_to_double(old, &was))
         return reply_error(out, "ERR hash value is not a float");
     if (isnan(was + delta) || isinf(was + delta))
         return reply_error(out, "ERR increment would produce NaN or Infinity");
 
     struct bytes sum = bytes_of(text, reply_format_human(text, was + delta));
-    put_one(v, &o, a->v[2], sum, there == VIEW_FOUND);
+    put_one(v, &o, a->v[2], sum, result == VIEW_FOUND);
     reply_bulk(out, sum);
 }
 
@@ -131,14 +131,14 @@ static void cmd_hdel(struct view *v, const struct cmd_args *a, struct reply *out
     struct object o;
     struct fields_edit e;
     struct bytes old;
-    int64_t gone = 0;
+    int64_t deleted = 0;
 
     if (!hash_get(v, a, &o, out)) return;
     fields_begin(&e, v, &o);
     for (uint32_t i = 2; i < a->count && !v->missed; i++)
-        gone += fields_delete(&e, a->v[i], &old) == VIEW_FOUND;
+        deleted += fields_delete(&e, a->v[i], &old) == VIEW_FOUND;
     fields_end(&e);
-    reply_i64(out, gone);
+    reply_i64(out, deleted);
 }
 
 /* HGETDEL key FIELDS n field [field ...] -> the values, which are deleted */
@@ -201,8 +201,8 @@ static void cmd_hexists(struct view *v, const struct cmd_args *a, struct reply *
     struct object o;
     struct bytes value;
     if (!hash_get(v, a, &o, out)) return;
-    enum view_result there = fields_get(v, &o, a->v[2], &value);
-    if (!v->missed) reply_i64(out, there == VIEW_FOUND);
+    enum view_result result = fields_get(v, &o, a->v[2], &value);
+    if (!v->missed) reply_i64(out, result == VIEW_FOUND);
 }
 
 static void cmd_hstrlen(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -269,11 +269,11 @@ static void cmd_hvals(struct view *v, const struct cmd_args *a, struct reply *ou
 
 struct choice {
     uint64_t index;         /* rank of the field */
-    uint32_t turn;          /* place in the reply */
+    uint32_t reply_index;          /* place in the reply */
     size_t at, name, value; /* its bytes in `text` */
 };
 
-struct choosing {
+struct sampler {
     struct view *view;
     struct choice *choices; /* by index */
     uint32_t count, at;
@@ -283,7 +283,7 @@ struct choosing {
 
 static bool choose_one(void *ctx, struct bytes name, struct bytes value)
 {
-    struct choosing *c = ctx;
+    struct sampler *c = ctx;
     size_t start = c->text.size;
 
     if (c->at < c->count && c->choices[c->at].index == c->index) {
@@ -307,15 +307,15 @@ static int choice_by_index(const void *a, const void *b)
     return (x->index > y->index) - (x->index < y->index);
 }
 
-static int choice_by_turn(const void *a, const void *b)
+static int choice_by_reply_index(const void *a, const void *b)
 {
     const struct choice *x = a, *y = b;
-    return (x->turn > y->turn) - (x->turn < y->turn);
+    return (x->reply_index > y->reply_index) - (x->reply_index < y->reply_index);
 }
 
 /* Different ranks for each choice: Floyd's way would need a set; walking all ranks costs no more
  * than the walk that follows. */
-static void draw_distinct(struct view *v, struct choosing *c, uint64_t fields)
+static void draw_distinct(struct view *v, struct sampler *c, uint64_t fields)
 {
     uint32_t need = c->count;
     for (uint64_t index = 0; need; index++) {
@@ -325,7 +325,7 @@ static void draw_distinct(struct view *v, struct choosing *c, uint64_t fields)
     }
 }
 
-static void reply_choice(struct reply *out, const struct choosing *c, const struct choice *chosen,
+static void reply_choice(struct reply *out, const struct sampler *c, const struct choice *chosen,
                          bool values)
 {
     const uint8_t *p = c->text.data + chosen->at;
@@ -335,7 +335,7 @@ static void reply_choice(struct reply *out, const struct choosing *c, const stru
 }
 
 /* To each field by its rank, where they are few of many; else over all. False: the view missed. */
-static bool visit_chosen(struct view *v, const struct object *o, struct choosing *c)
+static bool visit_chosen(struct view *v, const struct object *o, struct sampler *c)
 {
     for (bool few = c->count < o->count / 16; few && c->at < c->count && !v->missed;) {
         c->index = c->choices[c->at].index;
@@ -351,10 +351,10 @@ static void choose(struct view *v, const struct object *o, uint64_t fields, uint
                    bool repeat, bool values, struct reply *out)
 {
     if (!view_sorts(v, count) || !view_allocates(v, count * sizeof(struct choice))) return;
-    struct choosing c = {v, .choices = mem_zalloc(count * sizeof(struct choice)), .count = count};
+    struct sampler c = {v, .choices = mem_zalloc(count * sizeof(struct choice)), .count = count};
     size_t size = 0;
 
-    for (uint32_t i = 0; i < count; i++) c.choices[i].turn = i;
+    for (uint32_t i = 0; i < count; i++) c.choices[i].reply_index = i;
     if (repeat)
         for (uint32_t i = 0; i < count; i++) c.choices[i].index = prng_below(&v->random, fields);
     else
@@ -366,7 +366,7 @@ static void choose(struct view *v, const struct object *o, uint64_t fields, uint
         if (repeat && size > ARGS_RANDOM_BYTES) {
             reply_error(out, ERR_RANDOM_BYTES);
         } else {
-            qsort(c.choices, count, sizeof *c.choices, choice_by_turn);
+            qsort(c.choices, count, sizeof *c.choices, choice_by_reply_index);
             reply_array(out, values && out->version == 2 ? 2 * (size_t)count : count);
             for (uint32_t i = 0; i < count; i++) reply_choice(out, &c, &c.choices[i], values);
         }
@@ -378,7 +378,7 @@ static void choose(struct view *v, const struct object *o, uint64_t fields, uint
 static void random_field(struct view *v, const struct object *o, uint64_t fields, struct reply *out)
 {
     struct choice one = {.index = prng_below(&v->random, fields)};
-    struct choosing c = {v, .choices = &one, .count = 1};
+    struct sampler c = {v, .choices = &one, .count = 1};
     if (visit_chosen(v, o, &c)) {
         ASSERT(c.at == 1);
         reply_choice(out, &c, &one, false);
@@ -426,23 +426,23 @@ struct hscan {
     const struct scan_options *options;
     struct reply items;
     size_t count;
-    uint64_t visited, limit, place, next;
+    uint64_t visited, limit, position, next;
 };
 
 static bool hscan_one(void *ctx, struct bytes name, struct bytes value)
 {
     struct hscan *s = ctx;
-    uint64_t place = fields_place(s->object, name);
+    uint64_t position = fields_scan_position(s->object, name);
 
     bool enough =
-        s->visited >= s->limit || (s->visited && s->limit < UINT64_MAX && view_is_spent(s->view));
-    if (enough && place != s->place) {
-        s->next = place;
+        s->visited >= s->limit || (s->visited && s->limit < UINT64_MAX && view_should_yield(s->view));
+    if (enough && position != s->position) {
+        s->next = position;
         return false;
     }
     s->visited++;
-    s->place = place;
-    if (!scan_finds(s->view, s->options, name)) return true;
+    s->position = position;
+    if (!scan_matches(s->view, s->options, name)) return true;
     reply_bulk(&s->items, name);
     s->count++;
     if (s->options->no_values) return true;

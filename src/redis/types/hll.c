@@ -58,7 +58,7 @@ static uint64_t murmur(struct bytes s)
     return h ^ h >> 47;
 }
 
-static uint32_t place_of(struct bytes element, uint8_t *rank)
+static uint32_t register_index(struct bytes element, uint8_t *rank)
 {
     uint64_t h = murmur(element);
     /* A bit beyond the last ends the run. */
@@ -86,7 +86,7 @@ static bool add_sparse(struct hll *h, struct bytes runs)
 {
     struct reader r = reader_of(runs);
     uint32_t at = 0;
-    while (reader_left(&r)) {
+    while (reader_remaining(&r)) {
         uint8_t code = reader_u8(&r), value = 0;
         uint32_t run = (code & 63) + 1u;
         if (code & 0x80)
@@ -166,7 +166,7 @@ static void store(struct view *v, const struct object *was, const struct hll *h,
 
 /* The key if it is there and such a value, or not there at all. False: missed, or the error is
  * written. */
-static bool look_up(struct view *v, struct bytes key, struct object *o, struct reply *out)
+static bool lookup(struct view *v, struct bytes key, struct object *o, struct reply *out)
 {
     if (object_get_typed(v, key, OBJECT_STRING, o, out) == OBJECT_MISSED) return false;
     const uint8_t *p = o->string.data;
@@ -228,11 +228,11 @@ static double tau(double x)
 static int64_t estimate(const struct hll *h)
 {
     const double m = REGISTERS, alpha = 0.721347520444481703680; /* 1 / (2 ln 2) */
-    uint32_t with[64] = {0};
-    for (uint32_t i = 0; i < REGISTERS; i++) with[h->reg[i] & 63]++;
-    double z = m * tau((m - with[RANK_MAX]) / m);
-    for (int rank = RANK_MAX - 1; rank >= 1; rank--) z = (z + with[rank]) * 0.5;
-    z += m * sigma(with[0] / m);
+    uint32_t histogram[64] = {0};
+    for (uint32_t i = 0; i < REGISTERS; i++) histogram[h->reg[i] & 63]++;
+    double z = m * tau((m - histogram[RANK_MAX]) / m);
+    for (int rank = RANK_MAX - 1; rank >= 1; rank--) z = (z + histogram[rank]) * 0.5;
+    z += m * sigma(histogram[0] / m);
     return llround(alpha * m * m / z);
 }
 
@@ -242,7 +242,7 @@ static int64_t estimate(const struct hll *h)
 static bool raises_dense(const struct object *o, struct bytes element)
 {
     uint8_t rank;
-    uint32_t bit = place_of(element, &rank) * 6;
+    uint32_t bit = register_index(element, &rank) * 6;
     const uint8_t *p = o->string.data + HEAD + bit / 8;
     uint32_t two = p[0] | (bit % 8 > 2 ? (uint32_t)p[1] << 8 : 0);
     return (two >> bit % 8 & 63) < rank;
@@ -254,7 +254,7 @@ static void hll_pfadd(struct view *v, const struct cmd_args *a, struct reply *ou
     struct hll h;
     uint32_t i = 2;
 
-    if (!look_up(v, a->v[1], &o, out)) return;
+    if (!lookup(v, a->v[1], &o, out)) return;
     bool dense = is_dense(&o), is_new = o.type == OBJECT_NONE, raised = false;
     while (dense && i < a->count && !raises_dense(&o, a->v[i])) i++;
     if (i == a->count && !is_new) {
@@ -264,7 +264,7 @@ static void hll_pfadd(struct view *v, const struct cmd_args *a, struct reply *ou
     memset(&h, 0, sizeof h);
     if (!add_value(&h, &o, out)) return;
     for (; i < a->count; i++) {
-        uint8_t rank, *reg = &h.reg[place_of(a->v[i], &rank)];
+        uint8_t rank, *reg = &h.reg[register_index(a->v[i], &rank)];
         raised |= *reg < rank;
         raise(reg, rank);
     }
@@ -273,7 +273,7 @@ static void hll_pfadd(struct view *v, const struct cmd_args *a, struct reply *ou
 }
 
 /* The last answer, while it is true. */
-static bool is_counted(const struct object *o, int64_t *count)
+static bool cached_count(const struct object *o, int64_t *count)
 {
     uint64_t n = 0;
     for (int i = 0; i < 8; i++) n |= (uint64_t)o->string.data[8 + i] << 8 * i;
@@ -287,8 +287,8 @@ static void hll_pfcount(struct view *v, const struct cmd_args *a, struct reply *
     int64_t count = 0;
     for (uint32_t i = 1; i < a->count; i++) {
         struct object o;
-        if (!look_up(v, a->v[i], &o, out)) return;
-        if (a->count == 2 && (o.type == OBJECT_NONE || is_counted(&o, &count))) {
+        if (!lookup(v, a->v[i], &o, out)) return;
+        if (a->count == 2 && (o.type == OBJECT_NONE || cached_count(&o, &count))) {
             reply_i64(out, count);
             return;
         }
@@ -302,7 +302,7 @@ static void hll_pfmerge(struct view *v, const struct cmd_args *a, struct reply *
     struct hll h = {0};
     struct object o;
     for (uint32_t i = 1; i < a->count; i++)
-        if (!look_up(v, a->v[i], &o, out) || !add_value(&h, &o, out)) return;
+        if (!lookup(v, a->v[i], &o, out) || !add_value(&h, &o, out)) return;
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     store(v, &o, &h, false);
     reply_ok(out);
@@ -333,24 +333,24 @@ static void reply_runs(const struct hll *h, struct reply *out)
 
 static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct bytes what = a->v[1];
-    bool registers = bytes_equal_nocase(what, "getreg"),
-         dense = bytes_equal_nocase(what, "todense");
+    struct bytes subcommand = a->v[1];
+    bool registers = bytes_equal_nocase(subcommand, "getreg"),
+         dense = bytes_equal_nocase(subcommand, "todense");
     struct object o;
     struct hll h = {0};
 
-    if (!look_up(v, a->v[2], &o, out)) return;
+    if (!lookup(v, a->v[2], &o, out)) return;
     if (o.type == OBJECT_NONE) {
         reply_error(out, "ERR The specified key does not exist");
         return;
     }
-    if (bytes_equal_nocase(what, "encoding")) {
+    if (bytes_equal_nocase(subcommand, "encoding")) {
         reply_simple(out, is_dense(&o) ? "dense" : "sparse");
         return;
     }
-    if (!registers && !dense && !bytes_equal_nocase(what, "decode")) {
+    if (!registers && !dense && !bytes_equal_nocase(subcommand, "decode")) {
         reply_errorf(out, "ERR Unknown PFDEBUG subcommand '%.*s'",
-                     (int)(what.size < 128 ? what.size : 128), (const char *)what.data);
+                     (int)(subcommand.size < 128 ? subcommand.size : 128), (const char *)subcommand.data);
         return;
     }
     if (!add_value(&h, &o, out)) return;
@@ -374,7 +374,7 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
 
 #define HLL(name, arity, flags, first, last, fn, since, complexity, summary, syntax)               \
     {                                                                                              \
-        name, NULL, arity, flags, first, last, 1, CMD_SPREAD_NONE, fn, "hyperloglog", since,       \
+        name, NULL, arity, flags, first, last, 1, CMD_FANOUT_NONE, fn, "hyperloglog", since,       \
             complexity, summary, syntax                                                            \
     }
 

@@ -8,24 +8,24 @@
 
 #define ALLOWED                                                                                    \
     (SET_TIMES | SET_PERSIST | SET_ENX | SET_BYINT | SET_BYFLOAT | SET_LBOUND | SET_UBOUND |       \
-     SET_SATURATE | SET_ONCE)
+     SET_SATURATE | SET_NO_REPEATS)
 #define ERR_BOUNDS "ERR LBOUND can't be greater than UBOUND"
 
-struct whole {
+struct integer_args {
     int64_t by, lower, upper;
 };
-struct broken {
+struct float_args {
     long double by, lower, upper;
 };
 
-static bool parse_whole(struct bytes text, const char *name, int64_t *n, struct reply *out)
+static bool parse_integer(struct bytes text, const char *name, int64_t *n, struct reply *out)
 {
     if (!text.data || bytes_to_i64(text, n)) return true;
     reply_errorf(out, "ERR %s is not an integer or out of range", name);
     return false;
 }
 
-static bool parse_broken(struct bytes text, const char *name, long double *n, struct reply *out)
+static bool parse_float(struct bytes text, const char *name, long double *n, struct reply *out)
 {
     if (!text.data || bytes_to_double(text, n)) return true;
     reply_errorf(out, "ERR %s is not a valid float", name);
@@ -43,8 +43,8 @@ static void put(struct view *v, const struct object *o, const struct set_options
     object_put_string(v, o, text, keeps ? o->expire_ms : given_ms);
 }
 
-static void add_whole(struct view *v, const struct object *o, const struct set_options *opt,
-                      const struct whole *n, int64_t expire_ms, struct reply *out)
+static void add_integer(struct view *v, const struct object *o, const struct set_options *opt,
+                      const struct integer_args *n, int64_t expire_ms, struct reply *out)
 {
     char text[REPLY_I64_MAX];
     int64_t old = 0, by;
@@ -66,7 +66,7 @@ static void add_whole(struct view *v, const struct object *o, const struct set_o
     reply_i64(out, by);
 }
 
-static void reply_broken(struct reply *out, long double n)
+static void reply_float(struct reply *out, long double n)
 {
     char text[REPLY_HUMAN_MAX];
     if (out->version == 2)
@@ -75,8 +75,8 @@ static void reply_broken(struct reply *out, long double n)
         reply_double(out, n);
 }
 
-static void add_broken(struct view *v, const struct object *o, const struct set_options *opt,
-                       const struct broken *n, int64_t expire_ms, struct reply *out)
+static void add_float(struct view *v, const struct object *o, const struct set_options *opt,
+                       const struct float_args *n, int64_t expire_ms, struct reply *out)
 {
     char text[REPLY_HUMAN_MAX];
     long double old = 0, by = n->by;
@@ -101,29 +101,29 @@ static void add_broken(struct view *v, const struct object *o, const struct set_
     if (within || opt->given & SET_SATURATE)
         put(v, o, opt, expire_ms, bytes_of(text, reply_format_human(text, sum)));
     reply_array(out, 2);
-    reply_broken(out, sum);
-    reply_broken(out, by);
+    reply_float(out, sum);
+    reply_float(out, by);
 }
 
 /* ---- the command ---- */
 
 /* False: the error is written. */
-static bool parse_numbers(const struct set_options *opt, struct whole *w, struct broken *b,
+static bool parse_numbers(const struct set_options *opt, struct integer_args *w, struct float_args *b,
                           struct reply *out)
 {
-    *w = (struct whole){1, INT64_MIN, INT64_MAX};
-    *b = (struct broken){1, -LDBL_MAX, LDBL_MAX};
+    *w = (struct integer_args){1, INT64_MIN, INT64_MAX};
+    *b = (struct float_args){1, -LDBL_MAX, LDBL_MAX};
     if (!(opt->given & SET_BYFLOAT)) {
-        if (!parse_whole(opt->by, "Increment", &w->by, out) ||
-            !parse_whole(opt->lower, "LBOUND", &w->lower, out) ||
-            !parse_whole(opt->upper, "UBOUND", &w->upper, out))
+        if (!parse_integer(opt->by, "Increment", &w->by, out) ||
+            !parse_integer(opt->lower, "LBOUND", &w->lower, out) ||
+            !parse_integer(opt->upper, "UBOUND", &w->upper, out))
             return false;
         if (w->lower > w->upper) reply_error(out, ERR_BOUNDS);
         return w->lower <= w->upper;
     }
-    if (!parse_broken(opt->by, "Increment", &b->by, out) ||
-        !parse_broken(opt->lower, "LBOUND", &b->lower, out) ||
-        !parse_broken(opt->upper, "UBOUND", &b->upper, out))
+    if (!parse_float(opt->by, "Increment", &b->by, out) ||
+        !parse_float(opt->lower, "LBOUND", &b->lower, out) ||
+        !parse_float(opt->upper, "UBOUND", &b->upper, out))
         return false;
     bool infinite = !isfinite(b->by) || !isfinite(b->lower) || !isfinite(b->upper);
     if (infinite)
@@ -137,8 +137,8 @@ static bool parse_numbers(const struct set_options *opt, struct whole *w, struct
 void increx_command(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct set_options opt;
-    struct whole w;
-    struct broken b;
+    struct integer_args w;
+    struct float_args b;
     struct object o;
     int64_t expire_ms = -1;
 
@@ -151,7 +151,7 @@ void increx_command(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!parse_numbers(&opt, &w, &b, out)) return;
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
     if (opt.given & SET_BYFLOAT)
-        add_broken(v, &o, &opt, &b, expire_ms, out);
+        add_float(v, &o, &opt, &b, expire_ms, out);
     else
-        add_whole(v, &o, &opt, &w, expire_ms, out);
+        add_integer(v, &o, &opt, &w, expire_ms, out);
 }

@@ -32,12 +32,12 @@ static void cmd_del(struct view *v, const struct cmd_args *a, struct reply *out)
 static void cmd_exists(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
-    int64_t there = 0;
+    int64_t count = 0;
     for (uint32_t i = 1; i < a->count; i++) {
         if (object_get(v, a->v[i], &o) == OBJECT_MISSED) return;
-        there += o.type != OBJECT_NONE;
+        count += o.type != OBJECT_NONE;
     }
-    reply_i64(out, there);
+    reply_i64(out, count);
 }
 
 static void cmd_type(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -170,9 +170,9 @@ static void cmd_persist(struct view *v, const struct cmd_args *a, struct reply *
 {
     struct object o;
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
-    bool had = o.type != OBJECT_NONE && o.expire_ms >= 0;
-    if (had) object_set_expiry(v, &o, -1);
-    reply_i64(out, had);
+    bool old_size = o.type != OBJECT_NONE && o.expire_ms >= 0;
+    if (old_size) object_set_expiry(v, &o, -1);
+    reply_i64(out, old_size);
 }
 
 /* ---- COPY, RENAME and MOVE ---- */
@@ -199,7 +199,7 @@ static bool contents_field(void *ctx, struct bytes name, struct bytes value)
 static bool contents_read(struct view *v, const struct object *from, struct contents *c,
                           struct reply *out)
 {
-    if (from->type == OBJECT_STRING) return content_read(v, from, 0, content_size(from), &c->bytes);
+    if (from->type == OBJECT_STRING) return string_value_read(v, from, 0, string_value_size(from), &c->bytes);
     if (!fields_each(v, from, 0, contents_field, c)) return false;
     if (c->too_large) reply_error(out, COLLECTION_ERR_COPY);
     return !c->too_large;
@@ -211,7 +211,7 @@ static void contents_write(struct view *v, const struct contents *c, const struc
                            const struct object *to)
 {
     if (from->type == OBJECT_STRING) {
-        content_put(v, to, buf_bytes(&c->bytes), from->expire_ms);
+        string_value_put(v, to, buf_bytes(&c->bytes), from->expire_ms);
         return;
     }
     fields_write(v, buf_bytes(&c->bytes), from, to);
@@ -221,7 +221,7 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
                           struct reply *out)
 {
     struct contents c = {0};
-    bool staged = stage_copy(v, from, to);
+    bool staged = staged_copy_run(v, from, to);
     if (staged || from->maps) {
         if (!staged && !collection_copy(v, from, to, out)) return false;
         fields_index(v, to->key);
@@ -350,15 +350,15 @@ static const char *hash_encoding(struct view *v, const struct object *o)
 static const char *collection_encoding(struct view *v, const struct object *o)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     int64_t n;
     bool fits = true, scored = o->type == OBJECT_ZSET;
     if (o->type == OBJECT_LIST) return "quicklist";
     if (o->type == OBJECT_STREAM) return "stream";
     if (o->count <= (scored ? LISTPACK_SCORED : INTSET_MEMBERS)) {
-        collection_of(v, o, &c);
-        bool more = elements_at(&c.map[0], 0, &p);
-        for (; more && fits; more = elements_next(&c.map[0], &p)) {
+        collection_open(v, o, &c);
+        bool more = counted_map_at(&c.map[0], 0, &p);
+        for (; more && fits; more = counted_map_next(&c.map[0], &p)) {
             struct bytes member = collection_member(p.key);
             fits = scored ? member.size <= LISTPACK_VALUE : bytes_to_i64(member, &n);
         }
@@ -374,7 +374,7 @@ static const char *encoding_of(struct view *v, struct object *o)
     int64_t n;
     if (o->type == OBJECT_HASH) return hash_encoding(v, o);
     if (o->type >= OBJECT_LIST) return collection_encoding(v, o);
-    return bytes_to_i64(o->string, &n) ? "int" : content_size(o) <= EMBSTR_BYTES ? "embstr" : "raw";
+    return bytes_to_i64(o->string, &n) ? "int" : string_value_size(o) <= EMBSTR_BYTES ? "embstr" : "raw";
 }
 
 static void cmd_object_encoding(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -454,7 +454,7 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
     uint64_t bytes = KEYS_META_HEAD + o.key.size + 2 + OBJECT_ROW_OVERHEAD;
     if (o.expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o.key.size + OBJECT_ROW_OVERHEAD;
     if (o.type == OBJECT_STRING && o.objid)
-        bytes += (o.count / CONTENT_PIECE + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
+        bytes += (o.count / STRING_VALUE_CHUNK + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
     if (o.type == OBJECT_STRING || (o.objid == 0 && !o.maps))
         return reply_i64(out, (int64_t)(bytes + (o.objid ? o.count : o.string.size)));
 
@@ -515,11 +515,11 @@ static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *
 #define EXPIRE_SYNTAX "[NX | XX | GT | LT]"
 
 const struct command keys_commands[] = {
-    {"countkeysinslot", "cluster", 3, CMD_READONLY | CMD_WALK, .fn = scan_cmd_countkeysinslot,
+    {"countkeysinslot", "cluster", 3, CMD_READONLY | CMD_SCANS_KEYSPACE, .fn = scan_cmd_countkeysinslot,
      .group = "cluster", .since = "3.0.0",
      .complexity = "O(N) where N is the number of keys in the slot",
      .summary = "Returns the number of keys in a hash slot", .syntax = "slot"},
-    {"getkeysinslot", "cluster", 4, CMD_READONLY | CMD_WALK, .fn = scan_cmd_getkeysinslot,
+    {"getkeysinslot", "cluster", 4, CMD_READONLY | CMD_SCANS_KEYSPACE, .fn = scan_cmd_getkeysinslot,
      .group = "cluster", .since = "3.0.0",
      .complexity = "O(N) where N is the number of keys asked for",
      .summary = "Returns keys of a hash slot", .syntax = "slot count"},
@@ -527,13 +527,13 @@ const struct command keys_commands[] = {
      .complexity = "O(N) where N is the size of the value",
      .summary = "Copies a key's value and expiry to another key",
      .syntax = "source destination [DB destination-db] [REPLACE]"},
-    {"dbsize", NULL, 1, CMD_READONLY | CMD_FAST | CMD_WALK, .spread = CMD_SPREAD_SUM,
+    {"dbsize", NULL, 1, CMD_READONLY | CMD_FAST | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_SUM,
      .fn = scan_cmd_dbsize, .group = "server", .since = "1.0.0", .complexity = "O(1) in each group",
      .summary = "Returns the number of keys", .syntax = ""},
     {"object", "debug", 3, CMD_READONLY | CMD_ADMIN | CMD_NOSCRIPT, 2, 2, 1, .fn = cmd_debug_object,
      .group = "server", .since = "1.0.0", .complexity = "O(1)",
      .summary = "How a key is stored: the id of its rows, if it has any, and its slot",
-     .syntax = "key", .level = 1},
+     .syntax = "key", .cluster_version = 1},
     {"del", NULL, -2, CMD_WRITE, KEYS_ALL, .fn = cmd_del, .since = "1.0.0",
      .complexity = "O(N) where N is the number of keys", .summary = "Deletes keys",
      .syntax = "key [key ...]"},
@@ -549,15 +549,15 @@ const struct command keys_commands[] = {
     {"expiretime", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_expiretime, .since = "7.0.0",
      .complexity = "O(1)", .summary = "Returns the Unix time in seconds at which a key expires",
      .syntax = "key"},
-    {"flushall", NULL, -1, CMD_WRITE, .spread = CMD_SPREAD_OK, .fn = cmd_flush, .group = "server",
+    {"flushall", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_OK, .fn = cmd_flush, .group = "server",
      .since = "1.0.0", .complexity = "O(1) in each group",
      .summary = "Deletes the keys of all databases, group by group", .syntax = "[ASYNC | SYNC]"},
-    {"flushdb", NULL, -1, CMD_WRITE, .spread = CMD_SPREAD_FLUSH, .fn = cmd_flushdb,
+    {"flushdb", NULL, -1, CMD_WRITE, .fanout = CMD_FANOUT_FLUSH, .fn = cmd_flushdb,
      .group = "server", .since = "1.0.0",
      .complexity = "O(N) for N keys; O(1) in a group that only ever held keys of database 0",
      .summary = "Deletes the keys of the selected database, some at a time",
      .syntax = "[ASYNC | SYNC]"},
-    {"keys", NULL, 2, CMD_READONLY | CMD_WALK, .spread = CMD_SPREAD_CONCAT, .fn = scan_cmd_keys,
+    {"keys", NULL, 2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CONCAT, .fn = scan_cmd_keys,
      .group = "generic", .since = "1.0.0", .complexity = "O(N) where N is the number of keys",
      .summary = "Returns the keys that match a pattern", .syntax = "pattern"},
     {"usage", "memory", -3, CMD_READONLY, KEY_OF, .fn = cmd_memory_usage, .group = "server",
@@ -566,7 +566,7 @@ const struct command keys_commands[] = {
      .syntax = "key [SAMPLES count]"},
     {"move", NULL, 3, CMD_WRITE | CMD_FAST, KEY, .fn = cmd_move, .since = "1.0.0",
      .complexity = "O(1)", .summary = "Moves a key to another database", .syntax = "key db",
-     .level = DATABASE_LEVEL},
+     .cluster_version = DATABASE_CLUSTER_VERSION},
     {"object", NULL, -2, CMD_READONLY | CMD_CONTAINER, .group = "generic", .since = "2.2.3",
      .complexity = "Depends on subcommand", .summary = "Tells how a key is stored", .syntax = ""},
     {"encoding", "object", 3, CMD_READONLY, KEY_OF, .fn = cmd_object_encoding, .group = "generic",
@@ -597,7 +597,7 @@ const struct command keys_commands[] = {
     {"pttl", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_pttl, .since = "2.6.0",
      .complexity = "O(1)", .summary = "Returns a key's time to live in milliseconds",
      .syntax = "key"},
-    {"randomkey", NULL, 1, CMD_READONLY | CMD_WALK, .spread = CMD_SPREAD_ANY,
+    {"randomkey", NULL, 1, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_ANY,
      .fn = scan_cmd_randomkey, .group = "generic", .since = "1.0.0", .complexity = "O(1)",
      .summary = "Returns a random key", .syntax = ""},
     {"rename", NULL, 3, CMD_WRITE, KEYS_TWO, .fn = cmd_rename, .since = "1.0.0",
@@ -606,13 +606,13 @@ const struct command keys_commands[] = {
     {"renamenx", NULL, 3, CMD_WRITE | CMD_FAST, KEYS_TWO, .fn = cmd_renamenx, .since = "1.0.0",
      .complexity = "O(1) within a slot, else O(N) where N is the size of the value",
      .summary = "Renames a key if no key has the new name", .syntax = "key newkey"},
-    {"scan", NULL, -2, CMD_READONLY | CMD_WALK, .spread = CMD_SPREAD_CURSOR, .fn = scan_cmd_scan,
+    {"scan", NULL, -2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CURSOR, .fn = scan_cmd_scan,
      .group = "generic", .since = "2.8.0", .complexity = "O(COUNT) a call",
      .summary = "Walks over the keys",
      .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]"},
-    {"census", "synod", 3, CMD_READONLY | CMD_WALK | CMD_INTERNAL | CMD_NOSCRIPT,
-     .fn = scan_cmd_census, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
-     .summary = "How many keys of a sample expire", .syntax = "", .level = 2},
+    {"census", "synod", 3, CMD_READONLY | CMD_SCANS_KEYSPACE | CMD_INTERNAL | CMD_NOSCRIPT,
+     .fn = scan_cmd_expiry_sample, .group = "cluster", .since = "synod 0.9", .complexity = "O(1)",
+     .summary = "How many keys of a sample expire", .syntax = "", .cluster_version = 2},
     {"touch", NULL, -2, CMD_READONLY | CMD_FAST, KEYS_ALL, .fn = cmd_exists, .since = "3.2.1",
      .complexity = "O(N) where N is the number of keys",
      .summary = "Tells how many of the keys exist (as EXISTS: no access time is kept)",

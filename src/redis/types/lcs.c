@@ -40,7 +40,7 @@ static bool parse(const struct cmd_args *a, struct lcs_options *opt, struct repl
 
 struct lcs {
     struct bytes a, b;
-    struct buf room[2]; /* where long ones are put together */
+    struct buf scratch[2]; /* where long ones are put together */
     uint32_t *cell;     /* (a.size + 1) rows of (b.size + 1) */
 };
 
@@ -59,8 +59,8 @@ static void fill(struct lcs *l)
         uint32_t *row = l->cell + i * width;
         row[0] = 0;
         for (size_t j = 1; j <= l->b.size; j++) {
-            uint32_t most = above[j] > row[j - 1] ? above[j] : row[j - 1];
-            row[j] = l->a.data[i - 1] == l->b.data[j - 1] ? above[j - 1] + 1 : most;
+            uint32_t max = above[j] > row[j - 1] ? above[j] : row[j - 1];
+            row[j] = l->a.data[i - 1] == l->b.data[j - 1] ? above[j - 1] + 1 : max;
         }
     }
 }
@@ -144,7 +144,7 @@ static bool both_strings(struct view *v, const struct cmd_args *args, struct lcs
         reply_error(out, "ERR The specified keys must contain string values");
         return false;
     }
-    return content_whole(v, &a, &l->room[0], &l->a) && content_whole(v, &b, &l->room[1], &l->b);
+    return string_value_get(v, &a, &l->scratch[0], &l->a) && string_value_get(v, &b, &l->scratch[1], &l->b);
 }
 
 static void run(struct view *v, struct lcs *l, const struct lcs_options *opt, struct reply *out)
@@ -170,5 +170,5 @@ void lcs_command(struct view *v, const struct cmd_args *a, struct reply *out)
     struct lcs_options opt;
     struct lcs l = {0};
     if (both_strings(v, a, &l, out) && parse(a, &opt, out)) run(v, &l, &opt, out);
-    buf_deinit(&l.room[0]), buf_deinit(&l.room[1]);
+    buf_deinit(&l.scratch[0]), buf_deinit(&l.scratch[1]);
 }

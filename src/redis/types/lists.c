@@ -21,26 +21,26 @@ static bool parse_side(struct bytes word, bool *left)
 
 /* ---- pushing ---- */
 
-static bool push(struct elements *e, bool left, struct bytes item)
+static bool push(struct counted_map *e, bool left, struct bytes item)
 {
-    struct elements_place p;
-    (void)elements_at(e, left ? 0 : e->count, &p);
-    return elements_insert(e, &p, (struct bytes){0}, item);
+    struct counted_map_cursor p;
+    (void)counted_map_at(e, left ? 0 : e->count, &p);
+    return counted_map_insert(e, &p, (struct bytes){0}, item);
 }
 
-static void push_all(struct view *v, const struct cmd_args *a, bool left, bool there,
+static void push_all(struct view *v, const struct cmd_args *a, bool left, bool only_if_exists,
                      struct reply *out)
 {
     struct collection c;
-    struct elements *e = &c.map[0];
-    struct elements_place end;
+    struct counted_map *e = &c.map[0];
+    struct counted_map_cursor end;
     bool ok = true;
     if (!list_get(v, a->v[1], &c, out)) return;
-    if (!left) (void)elements_at(e, e->count, &end);
-    if (!there || e->count)
+    if (!left) (void)counted_map_at(e, e->count, &end);
+    if (!only_if_exists || e->count)
         for (uint32_t i = 2; i < a->count && ok; i++)
             ok = left ? push(e, true, a->v[i])
-                      : elements_append(e, &end, (struct bytes){0}, a->v[i]);
+                      : counted_map_append(e, &end, (struct bytes){0}, a->v[i]);
     reply_i64(out, (int64_t)c.map[0].count);
     collection_end(&c);
 }
@@ -68,27 +68,27 @@ static void cmd_rpushx(struct view *v, const struct cmd_args *a, struct reply *o
 /* ---- popping ---- */
 
 /* Answers with an array of up to `count` items from one end, and removes them. */
-static void pop_some(struct elements *e, bool left, uint64_t count, struct reply *out)
+static void pop_some(struct counted_map *e, bool left, uint64_t count, struct reply *out)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     if (count > e->count) count = e->count;
     reply_array(out, count);
-    bool more = count && elements_at(e, left ? 0 : e->count - 1, &p);
-    for (uint64_t n = 0; more; more = left ? elements_next(e, &p) : elements_previous(e, &p)) {
+    bool more = count && counted_map_at(e, left ? 0 : e->count - 1, &p);
+    for (uint64_t n = 0; more; more = left ? counted_map_next(e, &p) : counted_map_prev(e, &p)) {
         reply_bulk(out, p.value);
         if (++n == count) break;
     }
-    if (!e->rows->view->missed) (void)elements_remove(e, left ? 0 : e->count - count, count);
+    if (!e->rows->view->missed) (void)counted_map_remove(e, left ? 0 : e->count - count, count);
 }
 
 /* Answers with the item at one end, and removes it. */
-static void pop_one(struct elements *e, bool left, struct reply *out)
+static void pop_one(struct counted_map *e, bool left, struct reply *out)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint64_t rank = left ? 0 : e->count - 1;
-    if (!elements_at(e, rank, &p)) return;
+    if (!counted_map_at(e, rank, &p)) return;
     reply_bulk(out, p.value);
-    (void)elements_remove(e, rank, 1);
+    (void)counted_map_remove(e, rank, 1);
 }
 
 static void pop(struct view *v, const struct cmd_args *a, bool left, struct reply *out)
@@ -182,24 +182,24 @@ static void cmd_brpop(struct view *v, const struct cmd_args *a, struct reply *ou
 
 /* ---- moving ---- */
 
-static void move(struct view *v, const struct cmd_args *a, bool from_left, bool to_left, bool waits,
+static void move(struct view *v, const struct cmd_args *a, bool from_left, bool to_left, bool blocking,
                  struct reply *out)
 {
     struct collection c, d;
-    struct elements_place p;
-    struct elements *e = &c.map[0];
+    struct counted_map_cursor p;
+    struct counted_map *e = &c.map[0];
     struct bytes from = a->v[1], to = a->v[2];
-    if (waits && !args_check_timeout(a->v[a->count - 1], out)) return;
+    if (blocking && !args_check_timeout(a->v[a->count - 1], out)) return;
     if (!list_get(v, from, &c, out)) return;
     if (e->count == 0) {
-        waits ? reply_nil_array(out) : reply_nil(out);
+        blocking ? reply_nil_array(out) : reply_nil(out);
         return collection_end(&c);
     }
     if (!list_get(v, to, &d, out)) return collection_end(&c);
     uint64_t rank = from_left ? 0 : e->count - 1;
-    if (elements_at(e, rank, &p)) {
+    if (counted_map_at(e, rank, &p)) {
         struct buf item = buf_copy(p.value);
-        (void)elements_remove(e, rank, 1);
+        (void)counted_map_remove(e, rank, 1);
         if (bytes_equal(from, to)) {
             (void)push(e, to_left, buf_bytes(&item));
         } else {
@@ -221,17 +221,17 @@ static void cmd_lmove(struct view *v, const struct cmd_args *a, struct reply *ou
     move(v, a, from_left, to_left, a->count == 6, out);
 }
 
-struct many {
+struct lmovem_args {
     bool from_left, to_left, exactly, one_by_one;
     int64_t count;
 };
 
-static bool parse_many(const struct cmd_args *a, struct many *m, struct reply *out)
+static bool parse_lmovem(const struct cmd_args *a, struct lmovem_args *m, struct reply *out)
 {
-    *m = (struct many){.count = 1};
-    bool sound = parse_side(a->v[3], &m->from_left) && parse_side(a->v[4], &m->to_left);
-    if (sound && a->count == 5) return true;
-    if (!sound || a->count != 8) return reply_error(out, ERR_SYNTAX), false;
+    *m = (struct lmovem_args){.count = 1};
+    bool valid = parse_side(a->v[3], &m->from_left) && parse_side(a->v[4], &m->to_left);
+    if (valid && a->count == 5) return true;
+    if (!valid || a->count != 8) return reply_error(out, ERR_SYNTAX), false;
     m->exactly = bytes_equal_nocase(a->v[5], "exactly");
     m->one_by_one = bytes_equal_nocase(a->v[7], "obo");
     if (!(m->exactly || bytes_equal_nocase(a->v[5], "count")) ||
@@ -243,27 +243,27 @@ static bool parse_many(const struct cmd_args *a, struct many *m, struct reply *o
 
 /* All leave before any comes, also where both lists are one. The reply has them as they stand in
  * the end. */
-static void move_many(struct elements *from, struct elements *to, const struct many *m,
+static void move_many(struct counted_map *from, struct counted_map *to, const struct lmovem_args *m,
                       struct reply *out)
 {
     uint64_t count = (uint64_t)m->count < from->count ? (uint64_t)m->count : from->count;
     uint64_t first = m->from_left ? 0 : from->count - count;
-    bool turned = m->one_by_one && m->from_left == m->to_left;
-    struct elements_place p;
+    bool reversed = m->one_by_one && m->from_left == m->to_left;
+    struct counted_map_cursor p;
     struct buf items = {0};
     reply_array(out, count);
-    bool ok = elements_at(from, turned ? first + count - 1 : first, &p);
+    bool ok = counted_map_at(from, reversed ? first + count - 1 : first, &p);
     for (uint64_t n = count; ok;
-         ok = turned ? elements_previous(from, &p) : elements_next(from, &p)) {
+         ok = reversed ? counted_map_prev(from, &p) : counted_map_next(from, &p)) {
         reply_bulk(out, p.value);
         buf_blob(&items, p.value);
         if (--n == 0) break;
     }
-    ok = ok && elements_remove(from, first, count);
+    ok = ok && counted_map_remove(from, first, count);
     uint64_t rank = m->to_left ? 0 : to->count;
-    for (struct reader r = reader_of(buf_bytes(&items)); ok && reader_left(&r); rank++) {
-        (void)elements_at(to, rank, &p);
-        ok = elements_insert(to, &p, (struct bytes){0}, reader_blob(&r));
+    for (struct reader r = reader_of(buf_bytes(&items)); ok && reader_remaining(&r); rank++) {
+        (void)counted_map_at(to, rank, &p);
+        ok = counted_map_insert(to, &p, (struct bytes){0}, reader_blob(&r));
     }
     buf_deinit(&items);
 }
@@ -272,8 +272,8 @@ static void move_many(struct elements *from, struct elements *to, const struct m
 static void cmd_lmovem(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c, d;
-    struct many m;
-    if (!parse_many(a, &m, out) || !list_get(v, a->v[1], &c, out)) return;
+    struct lmovem_args m;
+    if (!parse_lmovem(a, &m, out) || !list_get(v, a->v[1], &c, out)) return;
     if (c.map[0].count < (m.exactly ? (uint64_t)m.count : 1)) {
         reply_nil_array(out);
         return collection_end(&c);
@@ -299,7 +299,7 @@ static void cmd_llen(struct view *v, const struct cmd_args *a, struct reply *out
 }
 
 /* From the end if it is negative. False: there is none. */
-static bool rank_of(const struct elements *e, int64_t index, uint64_t *rank)
+static bool rank_of(const struct counted_map *e, int64_t index, uint64_t *rank)
 {
     if (index < 0) index += (int64_t)e->count;
     *rank = (uint64_t)index;
@@ -310,14 +310,14 @@ static bool rank_of(const struct elements *e, int64_t index, uint64_t *rank)
 static void cmd_lindex(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     int64_t index;
     uint64_t rank;
     if (!list_get(v, a->v[1], &c, out)) return;
     if (c.map[0].count && !bytes_to_i64(a->v[2], &index))
         reply_error(out, ERR_NOT_INTEGER);
     else if (c.map[0].count && rank_of(&c.map[0], index, &rank))
-        elements_at(&c.map[0], rank, &p) ? reply_bulk(out, p.value) : (void)0;
+        counted_map_at(&c.map[0], rank, &p) ? reply_bulk(out, p.value) : (void)0;
     else
         reply_nil(out);
     collection_end(&c);
@@ -327,14 +327,14 @@ static void cmd_lindex(struct view *v, const struct cmd_args *a, struct reply *o
 static void cmd_lrange(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct args_range r;
     if (!args_parse_range(a->v + 2, &r, out) || !list_get(v, a->v[1], &c, out)) return;
-    struct elements *e = &c.map[0];
-    args_cut_range(&r, e->count);
+    struct counted_map *e = &c.map[0];
+    args_clamp_range(&r, e->count);
     reply_array(out, r.count);
-    bool more = r.count && elements_at(e, r.from, &p);
-    for (uint64_t n = r.count; more; more = elements_next(e, &p)) {
+    bool more = r.count && counted_map_at(e, r.from, &p);
+    for (uint64_t n = r.count; more; more = counted_map_next(e, &p)) {
         reply_bulk(out, p.value);
         if (--n == 0) break;
     }
@@ -342,7 +342,7 @@ static void cmd_lrange(struct view *v, const struct cmd_args *a, struct reply *o
 }
 
 struct lpos {
-    int64_t rank, count, most;
+    int64_t rank, count, max;
     bool counted;
 };
 
@@ -370,7 +370,7 @@ static bool parse_lpos(const struct cmd_args *a, struct lpos *l, struct reply *o
             if (!bytes_to_i64(a->v[i + 1], &l->count) || l->count < 0)
                 return reply_error(out, "ERR COUNT can't be negative"), false;
         } else if (bytes_equal_nocase(word, "maxlen")) {
-            if (!bytes_to_i64(a->v[i + 1], &l->most) || l->most < 0)
+            if (!bytes_to_i64(a->v[i + 1], &l->max) || l->max < 0)
                 return reply_error(out, "ERR MAXLEN can't be negative"), false;
         } else {
             return reply_error(out, ERR_SYNTAX), false;
@@ -383,23 +383,23 @@ static bool parse_lpos(const struct cmd_args *a, struct lpos *l, struct reply *o
 static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct lpos l;
     struct buf found = {0};
-    struct reply places = {&found, out->version};
-    enum { PLACE_BYTES = 12 }; /* of one position in the reply, roughly */
-    uint64_t looked = 0, matches = 0, count = 0;
+    struct reply positions = {&found, out->version};
+    enum { POSITION_BYTES = 12 }; /* of one position in the reply, roughly */
+    uint64_t compared = 0, matches = 0, count = 0;
 
     if (!parse_lpos(a, &l, out) || !list_get(v, a->v[1], &c, out)) return;
-    struct elements *e = &c.map[0];
-    bool back = l.rank < 0;
-    uint64_t skip = (uint64_t)(back ? -l.rank : l.rank) - 1;
-    bool more = e->count && elements_at(e, back ? e->count - 1 : 0, &p);
-    for (; more; more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
-        if (l.most && looked++ == (uint64_t)l.most) break;
+    struct counted_map *e = &c.map[0];
+    bool reverse = l.rank < 0;
+    uint64_t skip = (uint64_t)(reverse ? -l.rank : l.rank) - 1;
+    bool more = e->count && counted_map_at(e, reverse ? e->count - 1 : 0, &p);
+    for (; more; more = reverse ? counted_map_prev(e, &p) : counted_map_next(e, &p)) {
+        if (l.max && compared++ == (uint64_t)l.max) break;
         if (!bytes_equal(p.value, a->v[2]) || matches++ < skip) continue;
-        if (!view_allocates(v, PLACE_BYTES)) break;
-        reply_i64(&places, (int64_t)p.rank);
+        if (!view_allocates(v, POSITION_BYTES)) break;
+        reply_i64(&positions, (int64_t)p.rank);
         if (++count == (uint64_t)l.count) break;
     }
     if (l.counted)
@@ -417,7 +417,7 @@ static void cmd_lpos(struct view *v, const struct cmd_args *a, struct reply *out
 static void cmd_lset(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     int64_t index;
     uint64_t rank;
     if (!list_get(v, a->v[1], &c, out)) return;
@@ -427,17 +427,17 @@ static void cmd_lset(struct view *v, const struct cmd_args *a, struct reply *out
         reply_error(out, ERR_NOT_INTEGER);
     else if (!rank_of(&c.map[0], index, &rank))
         reply_error(out, ERR_OUT_OF_RANGE);
-    else if (elements_at(&c.map[0], rank, &p) && elements_replace(&c.map[0], &p, a->v[3]))
+    else if (counted_map_at(&c.map[0], rank, &p) && counted_map_replace(&c.map[0], &p, a->v[3]))
         reply_ok(out);
     collection_end(&c);
 }
 
 /* The first item that equals `item`, from p on, which is a place (or, false, none). */
-static bool find(struct elements *e, bool more, struct elements_place *p, struct bytes item,
-                 bool back)
+static bool find(struct counted_map *e, bool more, struct counted_map_cursor *p, struct bytes item,
+                 bool reverse)
 {
     while (more && !bytes_equal(p->value, item))
-        more = back ? elements_previous(e, p) : elements_next(e, p);
+        more = reverse ? counted_map_prev(e, p) : counted_map_next(e, p);
     return more;
 }
 
@@ -445,18 +445,18 @@ static bool find(struct elements *e, bool more, struct elements_place *p, struct
 static void cmd_linsert(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     bool after = bytes_equal_nocase(a->v[2], "after");
     if (!after && !bytes_equal_nocase(a->v[2], "before")) return reply_error(out, ERR_SYNTAX);
     if (!list_get(v, a->v[1], &c, out)) return;
-    struct elements *e = &c.map[0];
+    struct counted_map *e = &c.map[0];
     if (e->count == 0) {
         reply_i64(out, 0);
-    } else if (!find(e, elements_at(e, 0, &p), &p, a->v[3], false)) {
+    } else if (!find(e, counted_map_at(e, 0, &p), &p, a->v[3], false)) {
         reply_i64(out, -1);
     } else {
-        if (after) (void)elements_at(e, p.rank + 1, &p);
-        (void)elements_insert(e, &p, (struct bytes){0}, a->v[4]);
+        if (after) (void)counted_map_at(e, p.rank + 1, &p);
+        (void)counted_map_insert(e, &p, (struct bytes){0}, a->v[4]);
         reply_i64(out, (int64_t)e->count);
     }
     collection_end(&c);
@@ -466,22 +466,22 @@ static void cmd_linsert(struct view *v, const struct cmd_args *a, struct reply *
 static void cmd_lrem(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     int64_t count;
     if (!bytes_to_i64(a->v[2], &count)) return reply_error(out, ERR_NOT_INTEGER);
     if (count == INT64_MIN)
         return reply_error(out, "ERR value is out of range, value must between "
                                 "-9223372036854775807 and 9223372036854775807");
     if (!list_get(v, a->v[1], &c, out)) return;
-    struct elements *e = &c.map[0];
-    bool back = count < 0;
-    uint64_t most = count == 0 ? UINT64_MAX : (uint64_t)(back ? -count : count), removed = 0;
-    bool more = e->count && elements_at(e, back ? e->count - 1 : 0, &p);
-    while (removed < most && find(e, more, &p, a->v[3], back)) {
+    struct counted_map *e = &c.map[0];
+    bool reverse = count < 0;
+    uint64_t max = count == 0 ? UINT64_MAX : (uint64_t)(reverse ? -count : count), removed = 0;
+    bool more = e->count && counted_map_at(e, reverse ? e->count - 1 : 0, &p);
+    while (removed < max && find(e, more, &p, a->v[3], reverse)) {
         uint64_t rank = p.rank;
-        if (!elements_remove(e, rank, 1)) break;
+        if (!counted_map_remove(e, rank, 1)) break;
         removed++;
-        more = back ? rank && elements_at(e, rank - 1, &p) : elements_at(e, rank, &p);
+        more = reverse ? rank && counted_map_at(e, rank - 1, &p) : counted_map_at(e, rank, &p);
     }
     reply_i64(out, (int64_t)removed);
     collection_end(&c);
@@ -493,13 +493,13 @@ static void cmd_ltrim(struct view *v, const struct cmd_args *a, struct reply *ou
     struct collection c;
     struct args_range r;
     if (!args_parse_range(a->v + 2, &r, out) || !list_get(v, a->v[1], &c, out)) return;
-    struct elements *e = &c.map[0];
-    args_cut_range(&r, e->count);
-    if (c.was.type) events_note(v, EVENT_WROTE, a->v[1]);
+    struct counted_map *e = &c.map[0];
+    args_clamp_range(&r, e->count);
+    if (c.original.type) notify_record(v, EVENT_WROTE, a->v[1]);
     if (r.count == 0) {
-        object_delete(v, &c.was);
-    } else if (elements_remove(e, r.from + r.count, e->count - r.from - r.count)) {
-        (void)elements_remove(e, 0, r.from);
+        object_delete(v, &c.original);
+    } else if (counted_map_remove(e, r.from + r.count, e->count - r.from - r.count)) {
+        (void)counted_map_remove(e, 0, r.from);
     }
     reply_ok(out);
     collection_end(&c);
@@ -511,26 +511,26 @@ static void cmd_ltrim(struct view *v, const struct cmd_args *a, struct reply *ou
 
 const struct command lists_commands[] = {
     {"blmove", NULL, 6, CMD_WRITE | CMD_NOSCRIPT | CMD_DENYOOM, .first = 1, .last = 2, .step = 1,
-     .group = "list", .fn = cmd_lmove, .awaits = 'l', .timeout = -1, .since = "6.2.0",
+     .group = "list", .fn = cmd_lmove, .blocks_on = 'l', .timeout = -1, .since = "6.2.0",
      .complexity = "O(log N)", .summary = "LMOVE; waits for an item",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout"},
     {"blmpop", NULL, -5, CMD_WRITE | CMD_NUMKEYS, .first = 2, .step = 1, .group = "list",
-     .fn = cmd_blmpop, .awaits = 'l', .timeout = 1, .since = "7.0.0",
+     .fn = cmd_blmpop, .blocks_on = 'l', .timeout = 1, .since = "7.0.0",
      .complexity = "O(N + M) where N is the number of keys and M of items",
      .summary = "LMPOP; waits for an item",
      .syntax = "timeout numkeys key [key ...] <LEFT|RIGHT> [COUNT count]"},
     {"blpop", NULL, -3, CMD_WRITE | CMD_NOSCRIPT, .first = 1, .last = -2, .step = 1,
-     .group = "list", .fn = cmd_blpop, .awaits = 'l', .timeout = -1, .since = "2.0.0",
+     .group = "list", .fn = cmd_blpop, .blocks_on = 'l', .timeout = -1, .since = "2.0.0",
      .complexity = "O(N) where N is the number of keys",
      .summary = "Removes the first item of the first list that has any; waits for one",
      .syntax = "key [key ...] timeout"},
     {"brpop", NULL, -3, CMD_WRITE | CMD_NOSCRIPT, .first = 1, .last = -2, .step = 1,
-     .group = "list", .fn = cmd_brpop, .awaits = 'l', .timeout = -1, .since = "2.0.0",
+     .group = "list", .fn = cmd_brpop, .blocks_on = 'l', .timeout = -1, .since = "2.0.0",
      .complexity = "O(N) where N is the number of keys",
      .summary = "Removes the last item of the first list that has any; waits for one",
      .syntax = "key [key ...] timeout"},
     {"brpoplpush", NULL, 4, CMD_WRITE | CMD_NOSCRIPT | CMD_DENYOOM, .first = 1, .last = 2,
-     .step = 1, .group = "list", .fn = cmd_rpoplpush, .awaits = 'l', .timeout = -1,
+     .step = 1, .group = "list", .fn = cmd_rpoplpush, .blocks_on = 'l', .timeout = -1,
      .since = "2.2.0", .complexity = "O(log N)", .summary = "RPOPLPUSH; waits for an item",
      .syntax = "source destination timeout"},
     {"lindex", NULL, 3, CMD_READONLY, KEY, .fn = cmd_lindex, .since = "1.0.0",
@@ -546,7 +546,7 @@ const struct command lists_commands[] = {
      .summary = "Moves an item from one end of a list to an end of another, or of the same",
      .syntax = "source destination <LEFT|RIGHT> <LEFT|RIGHT>"},
     {"lmovem", NULL, -5, CMD_WRITE | CMD_DENYOOM, .first = 1, .last = 2, .step = 1, .group = "list",
-     .fn = cmd_lmovem, .level = 1, .since = "8.10.0",
+     .fn = cmd_lmovem, .cluster_version = 1, .since = "8.10.0",
      .complexity = "O(N) where N is the number of items moved",
      .summary =
          "Moves items from one end of a list to an end of another, one by one or as they stand",

@@ -1,14 +1,14 @@
 #include "redis/types/set_options.h"
 #include "redis/encoding/string_value.h"
 
-struct set_word {
+struct option_spec {
     const char *name;
     uint32_t option;
     uint32_t excludes; /* other options that may not stand beside it */
     bool has_value;
 };
 
-static const struct set_word set_words[] = {
+static const struct option_spec option_specs[] = {
     {"ex", SET_EX, (SET_TIMES & ~SET_EX) | SET_KEEPTTL | SET_PERSIST, true},
     {"px", SET_PX, (SET_TIMES & ~SET_PX) | SET_KEEPTTL | SET_PERSIST, true},
     {"exat", SET_EXAT, (SET_TIMES & ~SET_EXAT) | SET_KEEPTTL | SET_PERSIST, true},
@@ -44,11 +44,11 @@ bool set_options_parse(const struct cmd_args *a, uint32_t from, uint32_t allowed
 {
     *o = (struct set_options){0};
     for (uint32_t i = from; i < a->count; i++) {
-        const struct set_word *w = set_words,
-                              *end = set_words + sizeof set_words / sizeof *set_words;
+        const struct option_spec *w = option_specs,
+                              *end = option_specs + sizeof option_specs / sizeof *option_specs;
         while (w < end && !bytes_equal_nocase(a->v[i], w->name)) w++;
         if (w == end || !(w->option & allowed) || (w->excludes & o->given) ||
-            (allowed & SET_ONCE && w->option & o->given) || (w->has_value && ++i == a->count)) {
+            (allowed & SET_NO_REPEATS && w->option & o->given) || (w->has_value && ++i == a->count)) {
             reply_error(out, ERR_SYNTAX);
             return false;
         }
@@ -80,21 +80,21 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
     return true;
 }
 
-bool set_options_hold(struct view *v, const struct object *o, const struct set_options *opt,
-                      bool *hold)
+bool set_options_check(struct view *v, const struct object *o, const struct set_options *opt,
+                      bool *satisfied)
 {
     bool exists = o->type != OBJECT_NONE, equal = false;
     uint64_t digest = 0;
-    if (exists && opt->given & (SET_IFEQ | SET_IFNE) && !content_equals(v, o, opt->compare, &equal))
+    if (exists && opt->given & (SET_IFEQ | SET_IFNE) && !string_value_equals(v, o, opt->compare, &equal))
         return false;
     if (exists && opt->given & (SET_IFDEQ | SET_IFDNE)) {
-        if (!content_digest(v, o, &digest)) return false;
+        if (!string_value_digest(v, o, &digest)) return false;
         equal = digest == opt->digest;
     }
-    *hold = true;
-    if (opt->given & SET_NX) *hold = !exists;
-    if (opt->given & SET_XX) *hold = exists;
-    if (opt->given & (SET_IFEQ | SET_IFDEQ)) *hold = equal;
-    if (opt->given & (SET_IFNE | SET_IFDNE)) *hold = !equal;
+    *satisfied = true;
+    if (opt->given & SET_NX) *satisfied = !exists;
+    if (opt->given & SET_XX) *satisfied = exists;
+    if (opt->given & (SET_IFEQ | SET_IFDEQ)) *satisfied = equal;
+    if (opt->given & (SET_IFNE | SET_IFDNE)) *satisfied = !equal;
     return true;
 }

@@ -24,7 +24,7 @@ enum set_option {
     SET_LBOUND = 1 << 16,
     SET_UBOUND = 1 << 17,
     SET_SATURATE = 1 << 18,
-    SET_ONCE = 1 << 19, /* no option of the command's own: none may stand twice */
+    SET_NO_REPEATS = 1 << 19, /* no option of the command's own: none may stand twice */
 };
 #define SET_TIMES      (SET_EX | SET_PX | SET_EXAT | SET_PXAT)
 #define SET_COMPARES   (SET_IFEQ | SET_IFNE | SET_IFDEQ | SET_IFDNE)
@@ -47,7 +47,7 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
                         int64_t *ms, struct reply *out);
 /* Do the conditions hold for the key? It is a string or absent if it is compared. False: the view
  * missed. */
-bool set_options_hold(struct view *v, const struct object *o, const struct set_options *opt,
-                      bool *hold);
+bool set_options_check(struct view *v, const struct object *o, const struct set_options *opt,
+                      bool *satisfied);
 
 #endif

@@ -17,50 +17,50 @@ static bool set_get(struct view *v, struct bytes key, struct collection *c, stru
 }
 
 /* The member's key in the map; `room` is overwritten. */
-static struct bytes key_of(struct buf *room, struct bytes member)
+static struct bytes key_of(struct buf *scratch, struct bytes member)
 {
-    buf_clear(room);
-    be64_put(buf_reserve(room, COLLECTION_ORDER + member.size), hash64(member, 0));
-    room->size = COLLECTION_ORDER;
-    buf_append_bytes(room, member);
-    return buf_bytes(room);
+    buf_clear(scratch);
+    be64_put(buf_reserve(scratch, COLLECTION_PREFIX_SIZE + member.size), hash64(member, 0));
+    scratch->size = COLLECTION_PREFIX_SIZE;
+    buf_append_bytes(scratch, member);
+    return buf_bytes(scratch);
 }
 
-static bool has(struct elements *e, struct buf *room, struct bytes member)
+static bool has(struct counted_map *e, struct buf *scratch, struct bytes member)
 {
-    struct elements_place p;
-    return elements_find(e, key_of(room, member), &p);
+    struct counted_map_cursor p;
+    return counted_map_find(e, key_of(scratch, member), &p);
 }
 
 /* True: it was not there before. */
-static bool add(struct elements *e, struct buf *room, struct bytes member)
+static bool add(struct counted_map *e, struct buf *scratch, struct bytes member)
 {
-    struct elements_place p;
-    struct bytes key = key_of(room, member);
-    return !elements_find(e, key, &p) && elements_insert(e, &p, key, (struct bytes){0});
+    struct counted_map_cursor p;
+    struct bytes key = key_of(scratch, member);
+    return !counted_map_find(e, key, &p) && counted_map_insert(e, &p, key, (struct bytes){0});
 }
 
-static bool take(struct elements *e, struct buf *room, struct bytes member)
+static bool remove_member(struct counted_map *e, struct buf *scratch, struct bytes member)
 {
-    struct elements_place p;
-    return elements_find(e, key_of(room, member), &p) && elements_remove(e, p.rank, 1);
+    struct counted_map_cursor p;
+    return counted_map_find(e, key_of(scratch, member), &p) && counted_map_remove(e, p.rank, 1);
 }
 
 /* ---- members ---- */
 
-typedef bool change_fn(struct elements *e, struct buf *room, struct bytes member);
+typedef bool change_fn(struct counted_map *e, struct buf *scratch, struct bytes member);
 
 /* Answers how many members changed anything. */
 static void change(struct view *v, const struct cmd_args *a, change_fn *fn, struct reply *out)
 {
     struct collection c;
-    struct buf room = {0};
+    struct buf scratch = {0};
     int64_t changed = 0;
     if (!set_get(v, a->v[1], &c, out)) return;
-    for (uint32_t i = 2; i < a->count && !v->missed; i++) changed += fn(&c.map[0], &room, a->v[i]);
+    for (uint32_t i = 2; i < a->count && !v->missed; i++) changed += fn(&c.map[0], &scratch, a->v[i]);
     reply_i64(out, changed);
     collection_end(&c);
-    buf_deinit(&room);
+    buf_deinit(&scratch);
 }
 
 static void cmd_sadd(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -70,7 +70,7 @@ static void cmd_sadd(struct view *v, const struct cmd_args *a, struct reply *out
 
 static void cmd_srem(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    change(v, a, take, out);
+    change(v, a, remove_member, out);
 }
 
 static void cmd_scard(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -83,53 +83,53 @@ static void cmd_scard(struct view *v, const struct cmd_args *a, struct reply *ou
 static void cmd_sismember(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct buf room = {0};
+    struct buf scratch = {0};
     if (!set_get(v, a->v[1], &c, out)) return;
-    reply_i64(out, has(&c.map[0], &room, a->v[2]));
+    reply_i64(out, has(&c.map[0], &scratch, a->v[2]));
     collection_end(&c);
-    buf_deinit(&room);
+    buf_deinit(&scratch);
 }
 
 static void cmd_smismember(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct buf room = {0};
+    struct buf scratch = {0};
     if (!set_get(v, a->v[1], &c, out)) return;
     reply_array(out, a->count - 2);
     for (uint32_t i = 2; i < a->count && !v->missed; i++)
-        reply_i64(out, has(&c.map[0], &room, a->v[i]));
+        reply_i64(out, has(&c.map[0], &scratch, a->v[i]));
     collection_end(&c);
-    buf_deinit(&room);
+    buf_deinit(&scratch);
 }
 
 /* SMOVE source destination member */
 static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection from, to;
-    struct buf room = {0};
+    struct buf scratch = {0};
     if (!set_get(v, a->v[1], &from, out)) return;
     if (from.map[0].count == 0) {
         reply_i64(out, 0);
         return collection_end(&from);
     }
     if (!set_get(v, a->v[2], &to, out)) return collection_end(&from);
-    bool there;
+    bool exists;
     if (bytes_equal(a->v[1], a->v[2])) {
-        there = has(&from.map[0], &room, a->v[3]);
+        exists = has(&from.map[0], &scratch, a->v[3]);
     } else {
-        there = take(&from.map[0], &room, a->v[3]);
-        if (there) (void)add(&to.map[0], &room, a->v[3]);
+        exists = remove_member(&from.map[0], &scratch, a->v[3]);
+        if (exists) (void)add(&to.map[0], &scratch, a->v[3]);
     }
-    reply_i64(out, there);
+    reply_i64(out, exists);
     collection_end(&from);
     collection_end(&to);
-    buf_deinit(&room);
+    buf_deinit(&scratch);
 }
 
 /* ---- random members ---- */
 
 #define DENSE      4 /* who wants more than one in so many has as good as all drawn */
-#define NEAR       8 /* entries that are stepped over rather than looked for */
+#define STEP_MAX       8 /* entries that are stepped over rather than looked for */
 #define DRAW_NS    100
 #define DRAW_BYTES 40 /* of memory for each rank, at most */
 
@@ -160,35 +160,35 @@ static uint64_t *draw(struct view *v, uint64_t size, uint64_t count)
     return rank;
 }
 
-static void reply_ranks(struct elements *e, const uint64_t *rank, uint64_t count, struct reply *out)
+static void reply_ranks(struct counted_map *e, const uint64_t *rank, uint64_t count, struct reply *out)
 {
-    struct elements_place p;
-    bool there = true;
-    for (uint64_t i = 0; there && i < count; i++) {
-        if (i && rank[i] - p.rank < NEAR)
-            while (there && p.rank < rank[i]) there = elements_next(e, &p);
+    struct counted_map_cursor p;
+    bool found = true;
+    for (uint64_t i = 0; found && i < count; i++) {
+        if (i && rank[i] - p.rank < STEP_MAX)
+            while (found && p.rank < rank[i]) found = counted_map_next(e, &p);
         else
-            there = elements_at(e, rank[i], &p);
-        if (there) reply_bulk(out, collection_member(p.key));
+            found = counted_map_at(e, rank[i], &p);
+        if (found) reply_bulk(out, collection_member(p.key));
     }
 }
 
-static void reply_members(struct elements *e, struct reply *out)
+static void reply_members(struct counted_map *e, struct reply *out)
 {
-    struct elements_place p;
-    e->rows->whole = true;
-    for (bool more = elements_at(e, 0, &p); more; more = elements_next(e, &p))
+    struct counted_map_cursor p;
+    e->rows->prefetch_all = true;
+    for (bool more = counted_map_at(e, 0, &p); more; more = counted_map_next(e, &p))
         reply_bulk(out, collection_member(p.key));
 }
 
-static void reply_one(struct elements *e, uint64_t rank, struct reply *out)
+static void reply_one(struct counted_map *e, uint64_t rank, struct reply *out)
 {
-    struct elements_place p;
-    if (elements_at(e, rank, &p)) reply_bulk(out, collection_member(p.key));
+    struct counted_map_cursor p;
+    if (counted_map_at(e, rank, &p)) reply_bulk(out, collection_member(p.key));
 }
 
 /* `count` different ones, less than there are. */
-static void reply_some(struct elements *e, uint64_t count, struct reply *out)
+static void reply_some(struct counted_map *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
     if (!view_sorts(v, count) || !view_allocates(v, count * DRAW_BYTES)) return;
@@ -199,14 +199,14 @@ static void reply_some(struct elements *e, uint64_t count, struct reply *out)
 }
 
 /* `count` members, each any. */
-static void reply_any(struct elements *e, uint64_t count, struct reply *out)
+static void reply_any(struct counted_map *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
-    struct elements_place p;
+    struct counted_map_cursor p;
     size_t before = out->out->size;
     if (!view_work(v, count * DRAW_NS)) return;
     reply_array(out, count);
-    for (uint64_t i = 0; i < count && elements_at(e, prng_below(&v->random, e->count), &p); i++) {
+    for (uint64_t i = 0; i < count && counted_map_at(e, prng_below(&v->random, e->count), &p); i++) {
         reply_bulk(out, collection_member(p.key));
         if (out->out->size - before < ARGS_RANDOM_BYTES) continue;
         out->out->size = before;
@@ -231,7 +231,7 @@ static void cmd_srandmember(struct view *v, const struct cmd_args *a, struct rep
     if (a->count > 3) return reply_error(out, ERR_SYNTAX);
     if (a->count == 3 && !args_parse_random(a->v[2], &count, out)) return;
     if (!set_get(v, a->v[1], &c, out)) return;
-    struct elements *e = &c.map[0];
+    struct counted_map *e = &c.map[0];
     if (a->count == 2) {
         e->count ? reply_one(e, prng_below(&v->random, e->count), out) : reply_nil(out);
     } else if (e->count == 0 || count == 0) {
@@ -247,14 +247,14 @@ static void cmd_srandmember(struct view *v, const struct cmd_args *a, struct rep
     collection_end(&c);
 }
 
-static void pop_some(struct elements *e, uint64_t count, struct reply *out)
+static void pop_some(struct counted_map *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
     if (!view_sorts(v, count) || !view_allocates(v, count * DRAW_BYTES)) return;
     uint64_t *rank = draw(v, e->count, count);
     reply_set(out, count);
     reply_ranks(e, rank, count, out);
-    while (count && elements_remove(e, rank[count - 1], 1)) count--; /* the last first */
+    while (count && counted_map_remove(e, rank[count - 1], 1)) count--; /* the last first */
     mem_free(rank);
 }
 
@@ -267,20 +267,20 @@ static void cmd_spop(struct view *v, const struct cmd_args *a, struct reply *out
     if (a->count == 3 && (!bytes_to_i64(a->v[2], &count) || count < 0))
         return reply_error(out, "ERR value is out of range, must be positive");
     if (!set_get(v, a->v[1], &c, out)) return;
-    struct elements *e = &c.map[0];
+    struct counted_map *e = &c.map[0];
     if (a->count == 2 && e->count == 0) {
         reply_nil(out);
     } else if (a->count == 2) {
         uint64_t rank = prng_below(&v->random, e->count);
         reply_one(e, rank, out);
-        (void)elements_remove(e, rank, 1);
+        (void)counted_map_remove(e, rank, 1);
     } else if (count && (uint64_t)count < e->count) {
         pop_some(e, (uint64_t)count, out);
     } else {
         reply_set(out, count ? e->count : 0);
         if (count) reply_members(e, out);
-        if (count && c.was.type) events_note(v, EVENT_WROTE, a->v[1]);
-        if (count && !v->missed) object_delete(v, &c.was);
+        if (count && c.original.type) notify_record(v, EVENT_WROTE, a->v[1]);
+        if (count && !v->missed) object_delete(v, &c.original);
     }
     collection_end(&c);
 }
@@ -292,28 +292,28 @@ static void cmd_spop(struct view *v, const struct cmd_args *a, struct reply *out
  * calls; the first group is returned by the call with cursor 0, so 0 never means "go on". A set
  * that lies in one record comes whole, for that costs no more. */
 
-#define PLACE_REST (64 - SCAN_CURSOR_BITS)
+#define POSITION_SHIFT (64 - SCAN_CURSOR_BITS)
 
-static uint64_t place_of(struct bytes key)
+static uint64_t position_of(struct bytes key)
 {
-    return be64_get(key.data) >> PLACE_REST;
+    return be64_get(key.data) >> POSITION_SHIFT;
 }
 
 /* Returns the cursor of the next call. */
-static uint64_t scan(struct elements *e, uint64_t cursor, const struct scan_options *s,
+static uint64_t scan(struct counted_map *e, uint64_t cursor, const struct scan_options *s,
                      size_t *count, struct reply *items)
 {
     struct view *v = e->rows->view;
-    struct elements_place p;
-    uint8_t first[COLLECTION_ORDER];
-    uint64_t visited = 0, place = 0;
-    be64_put(first, e->depth ? cursor << PLACE_REST : 0);
-    bool more = elements_from(e, bytes_of(first, sizeof first), &p);
-    for (; more; more = elements_next(e, &p), visited++) {
-        bool enough = e->depth && visited && (visited >= s->count || view_is_spent(v));
-        if (enough && place_of(p.key) != place) return place_of(p.key);
-        place = place_of(p.key);
-        if (!scan_finds(v, s, collection_member(p.key))) continue;
+    struct counted_map_cursor p;
+    uint8_t first[COLLECTION_PREFIX_SIZE];
+    uint64_t visited = 0, position = 0;
+    be64_put(first, e->depth ? cursor << POSITION_SHIFT : 0);
+    bool more = counted_map_seek(e, bytes_of(first, sizeof first), &p);
+    for (; more; more = counted_map_next(e, &p), visited++) {
+        bool enough = e->depth && visited && (visited >= s->count || view_should_yield(v));
+        if (enough && position_of(p.key) != position) return position_of(p.key);
+        position = position_of(p.key);
+        if (!scan_matches(v, s, collection_member(p.key))) continue;
         reply_bulk(items, collection_member(p.key));
         ++*count;
     }
@@ -346,21 +346,21 @@ static void cmd_sscan(struct view *v, const struct cmd_args *a, struct reply *ou
 
 struct source {
     struct collection c;
-    struct elements_place p;
-    bool there; /* p is before a member */
+    struct counted_map_cursor p;
+    bool has_member; /* p is before a member */
 };
 
 struct sources {
     struct source *source; /* the first set, and those of the others that are not empty */
     uint32_t count;
-    bool lack; /* one of them is empty */
+    bool has_empty; /* one of them is empty */
 };
 
 /* Where the members of the result go: into a reply or a set, or they are only counted. */
 struct result {
     struct reply *out;
-    struct elements *into;
-    struct elements_place end; /* of `into` */
+    struct counted_map *into;
+    struct counted_map_cursor end; /* of `into` */
     uint64_t count, limit;     /* limit: 0: none */
 };
 
@@ -385,31 +385,31 @@ static bool sources_open(struct view *v, const struct bytes *keys, uint32_t coun
         if (s->count == SOURCES_MAX) reply_error(out, "ERR more than 65536 sets at once");
         if (!opened) return sources_end(s), false;
         bool empty = x->c.map[0].count == 0;
-        s->lack |= empty;
+        s->has_empty |= empty;
         if (i && empty)
             collection_end(&x->c);
         else
             s->count++;
     }
     for (uint32_t i = 0; i < s->count; i++)
-        s->source[i].there = elements_at(&s->source[i].c.map[0], 0, &s->source[i].p);
+        s->source[i].has_member = counted_map_at(&s->source[i].c.map[0], 0, &s->source[i].p);
     return true;
 }
 
 static void step(struct source *x)
 {
-    x->there = elements_next(&x->c.map[0], &x->p);
+    x->has_member = counted_map_next(&x->c.map[0], &x->p);
 }
 
 /* Goes on to the first member that is not before `key`. True: it is there. */
-static bool reach(struct source *x, struct bytes key)
+static bool advance_to(struct source *x, struct bytes key)
 {
-    for (unsigned steps = 0; x->there && bytes_compare(x->p.key, key) < 0; steps++)
-        if (steps < NEAR)
+    for (unsigned steps = 0; x->has_member && bytes_compare(x->p.key, key) < 0; steps++)
+        if (steps < STEP_MAX)
             step(x);
         else
-            x->there = elements_from(&x->c.map[0], key, &x->p);
-    return x->there && bytes_equal(x->p.key, key);
+            x->has_member = counted_map_seek(&x->c.map[0], key, &x->p);
+    return x->has_member && bytes_equal(x->p.key, key);
 }
 
 /* False: it is enough. `key` is greater than all before. */
@@ -417,33 +417,33 @@ static bool put(struct result *r, struct bytes key)
 {
     r->count++;
     if (r->out) reply_bulk(r->out, collection_member(key));
-    if (r->into) (void)elements_append(r->into, &r->end, key, (struct bytes){0});
+    if (r->into) (void)counted_map_append(r->into, &r->end, key, (struct bytes){0});
     return r->count != r->limit;
 }
 
 /* So many members are about to be looked for in each set. What of it lies elsewhere comes a row at
  * a time, a round trip each, or all in a few pieces: so it does if that is not thousands of times
  * as much. */
-#define WHOLE 4096
-static void expect(struct sources *s, uint64_t walked)
+#define PREFETCH_RATIO 4096
+static void prefetch_hint(struct sources *s, uint64_t walked)
 {
     for (uint32_t i = 0; i < s->count; i++)
-        s->source[i].c.rows.whole = s->source[i].c.map[0].count / WHOLE <= walked;
+        s->source[i].c.rows.prefetch_all = s->source[i].c.map[0].count / PREFETCH_RATIO <= walked;
 }
 
 /* What the smallest has and all others have. */
 static void intersect(struct view *v, struct sources *s, struct result *r)
 {
-    struct source *least = s->source, *end = s->source + s->count;
-    if (s->lack) return;
+    struct source *smallest = s->source, *end = s->source + s->count;
+    if (s->has_empty) return;
     for (struct source *x = s->source; x < end; x++)
-        if (x->c.map[0].count < least->c.map[0].count) least = x;
-    expect(s, least->c.map[0].count);
-    for (; least->there; step(least)) {
+        if (x->c.map[0].count < smallest->c.map[0].count) smallest = x;
+    prefetch_hint(s, smallest->c.map[0].count);
+    for (; smallest->has_member; step(smallest)) {
         bool all = true;
         for (struct source *x = s->source; all && x < end; x++)
-            all = x == least || reach(x, least->p.key);
-        if (v->missed || (all && !put(r, least->p.key))) break;
+            all = x == smallest || advance_to(x, smallest->p.key);
+        if (v->missed || (all && !put(r, smallest->p.key))) break;
     }
 }
 
@@ -466,9 +466,9 @@ static void heap_sink(struct heap *h, uint32_t i)
 }
 
 /* After the first one went on. */
-static void heap_settle(struct heap *h)
+static void heap_update_top(struct heap *h)
 {
-    if (!h->at[0]->there) h->at[0] = h->at[--h->count];
+    if (!h->at[0]->has_member) h->at[0] = h->at[--h->count];
     if (h->count) heap_sink(h, 0);
 }
 
@@ -477,22 +477,22 @@ static struct heap heap_new(struct sources *s, uint32_t from)
 {
     struct heap h = {.at = mem_alloc((s->count + 1) * sizeof(struct source *))};
     for (uint32_t i = from; i < s->count; i++)
-        if (s->source[i].there) h.at[h.count++] = &s->source[i];
+        if (s->source[i].has_member) h.at[h.count++] = &s->source[i];
     for (uint32_t i = h.count / 2; i-- > 0;) heap_sink(&h, i);
     return h;
 }
 
-static void unite(struct view *v, struct sources *s, struct result *r)
+static void set_union(struct view *v, struct sources *s, struct result *r)
 {
     struct heap h = heap_new(s, 0);
     struct bytes last = {0}; /* no key is empty */
-    expect(s, UINT64_MAX);
+    prefetch_hint(s, UINT64_MAX);
     while (h.count && !v->missed) {
         struct bytes key = h.at[0]->p.key;
         if (!bytes_equal(key, last) && !put(r, key)) break;
         last = key;
         step(h.at[0]);
-        heap_settle(&h);
+        heap_update_top(&h);
     }
     mem_free(h.at);
 }
@@ -502,12 +502,12 @@ static void unite(struct view *v, struct sources *s, struct result *r)
 static void subtract(struct view *v, struct sources *s, struct result *r)
 {
     struct heap h = heap_new(s, 1);
-    expect(s, s->source->c.map[0].count);
-    for (struct source *x = s->source; x->there && !v->missed; step(x)) {
+    prefetch_hint(s, s->source->c.map[0].count);
+    for (struct source *x = s->source; x->has_member && !v->missed; step(x)) {
         bool other = false;
         while (h.count && !other && bytes_compare(h.at[0]->p.key, x->p.key) <= 0) {
-            other = reach(h.at[0], x->p.key);
-            heap_settle(&h);
+            other = advance_to(h.at[0], x->p.key);
+            heap_update_top(&h);
         }
         if (!v->missed && !other && !put(r, x->p.key)) break;
     }
@@ -544,7 +544,7 @@ static void cmd_sinter(struct view *v, const struct cmd_args *a, struct reply *o
 
 static void cmd_sunion(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    combine(v, a, unite, out);
+    combine(v, a, set_union, out);
 }
 
 static void cmd_sdiff(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -562,7 +562,7 @@ static void store(struct view *v, const struct cmd_args *a, combine_fn *fn, stru
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (!sources_open(v, a->v + 2, a->count - 2, &s, out)) return;
     collection_new(v, &o, OBJECT_SET, &c);
-    (void)elements_at(r.into, 0, &r.end);
+    (void)counted_map_at(r.into, 0, &r.end);
     fn(v, &s, &r);
     reply_i64(out, (int64_t)r.count);
     sources_end(&s);
@@ -576,7 +576,7 @@ static void cmd_sinterstore(struct view *v, const struct cmd_args *a, struct rep
 
 static void cmd_sunionstore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    store(v, a, unite, out);
+    store(v, a, set_union, out);
 }
 
 static void cmd_sdiffstore(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -617,7 +617,7 @@ static void cmd_sintercard(struct view *v, const struct cmd_args *a, struct repl
 
 static void cmd_sunioncard(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    count(v, a, unite, true, out);
+    count(v, a, set_union, true, out);
 }
 
 static void cmd_sdiffcard(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -19,15 +19,15 @@
 
 /* "before*behind->field": a key whose name has the item in place of the star, or a field of it. */
 struct pattern {
-    struct bytes before, behind, field;
-    bool itself; /* "#" */
-    bool named;  /* there is a star: else it names nothing */
+    struct bytes prefix, suffix, field;
+    bool is_self; /* "#" */
+    bool has_star;  /* there is a star: else it names nothing */
 };
 
 struct item {
     size_t at, size; /* its bytes in `text`, ... */
     size_t weight_at, weight_size;
-    bool weighed; /* ... and, ALPHA, those of its weight, if it has one */
+    bool has_weight; /* ... and, ALPHA, those of its weight, if it has one */
     double score;
 };
 
@@ -49,17 +49,17 @@ struct sort {
 
 static struct pattern pattern_of(struct bytes text)
 {
-    struct pattern p = {.itself = bytes_equal(text, BYTES("#"))};
+    struct pattern p = {.is_self = bytes_equal(text, BYTES("#"))};
     const uint8_t *star = text.size ? memchr(text.data, '*', text.size) : NULL;
     if (!star) return p;
-    p.named = true;
-    p.before = bytes_of(text.data, (size_t)(star - text.data));
-    p.behind = bytes_of(star + 1, text.size - p.before.size - 1);
-    const uint8_t *arrow = p.behind.size ? memmem(p.behind.data, p.behind.size, "->", 2) : NULL;
-    size_t at = arrow ? (size_t)(arrow - p.behind.data) : 0;
-    if (!arrow || at + 2 == p.behind.size) return p;
-    p.field = bytes_of(arrow + 2, p.behind.size - at - 2);
-    p.behind.size = at;
+    p.has_star = true;
+    p.prefix = bytes_of(text.data, (size_t)(star - text.data));
+    p.suffix = bytes_of(star + 1, text.size - p.prefix.size - 1);
+    const uint8_t *arrow = p.suffix.size ? memmem(p.suffix.data, p.suffix.size, "->", 2) : NULL;
+    size_t at = arrow ? (size_t)(arrow - p.suffix.data) : 0;
+    if (!arrow || at + 2 == p.suffix.size) return p;
+    p.field = bytes_of(arrow + 2, p.suffix.size - at - 2);
+    p.suffix.size = at;
     return p;
 }
 
@@ -125,9 +125,9 @@ static struct bytes item_text(const struct sort *s, const struct item *x)
 static bool name_key(struct sort *s, const struct pattern *p, const struct item *x)
 {
     buf_clear(&s->key);
-    buf_append_bytes(&s->key, p->before);
+    buf_append_bytes(&s->key, p->prefix);
     buf_append_bytes(&s->key, item_text(s, x));
-    buf_append_bytes(&s->key, p->behind);
+    buf_append_bytes(&s->key, p->suffix);
     return s->key.size <= COMMAND_KEY_MAX;
 }
 
@@ -136,59 +136,59 @@ static bool name_key(struct sort *s, const struct pattern *p, const struct item 
 /* Announces the keys of `count` items. False: return. */
 static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64_t count)
 {
-    if (!p->named || !(s->view->touch || s->command)) return true;
+    if (!p->has_star || !(s->view->touch || s->command)) return true;
     for (uint64_t i = from; i < from + count && !s->denied && !s->view->refused; i++) {
         if (!name_key(s, p, &s->item[i])) continue;
         (void)view_allocates(s->view, s->key.size); /* the runner keeps each key that it locks */
         struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
-        s->denied = s->command && user_judge(s->view->user, s->command, &alone, s->view->db).kind;
+        s->denied = s->command && user_check_command(s->view->user, s->command, &alone, s->view->db).kind;
         if (!s->denied) (void)view_touch(s->view, buf_bytes(&s->key), false);
     }
     return !s->view->missed;
 }
 
 /* What the pattern comes to, borrowed until the next call; false: nothing, or missed. */
-static bool look_up(struct sort *s, const struct pattern *p, const struct item *x,
+static bool lookup(struct sort *s, const struct pattern *p, const struct item *x,
                     struct bytes *value)
 {
     struct view *v = s->view;
     struct object o;
     *value = item_text(s, x);
-    if (p->itself) return true;
-    if (!p->named || !name_key(s, p, x)) return false;
+    if (p->is_self) return true;
+    if (!p->has_star || !name_key(s, p, x)) return false;
     if (object_get(v, buf_bytes(&s->key), &o) == OBJECT_MISSED) return false;
     if (p->field.size)
         return o.type == OBJECT_HASH && fields_get(v, &o, p->field, value) == VIEW_FOUND;
     buf_clear(&s->value);
-    return o.type == OBJECT_STRING && content_whole(v, &o, &s->value, value);
+    return o.type == OBJECT_STRING && string_value_get(v, &o, &s->value, value);
 }
 
 /* ---- order ---- */
 
-static bool to_score(struct bytes text, struct buf *room, double *score)
+static bool to_score(struct bytes text, struct buf *scratch, double *score)
 {
     char *end;
-    buf_clear(room);
-    buf_append_bytes(room, text);
-    buf_u8(room, 0);
+    buf_clear(scratch);
+    buf_append_bytes(scratch, text);
+    buf_u8(scratch, 0);
     errno = 0;
-    *score = strtod((const char *)room->data, &end);
+    *score = strtod((const char *)scratch->data, &end);
     return !*end && errno != ERANGE && !isnan(*score);
 }
 
 /* False: missed, or answered. */
-static bool weigh(struct sort *s, struct reply *out)
+static bool load_weights(struct sort *s, struct reply *out)
 {
-    struct buf room = {0};
+    struct buf scratch = {0};
     struct bytes value;
-    bool sound = true;
-    for (uint64_t i = 0; sound && i < s->items && !s->view->missed; i++) {
+    bool valid = true;
+    for (uint64_t i = 0; valid && i < s->items && !s->view->missed; i++) {
         struct item *x = &s->item[i];
         value = item_text(s, x);
-        x->weighed = !s->has_by || look_up(s, &s->by, x, &value);
-        if (!x->weighed) continue;
+        x->has_weight = !s->has_by || lookup(s, &s->by, x, &value);
+        if (!x->has_weight) continue;
         if (!s->alpha) {
-            sound = to_score(value, &room, &x->score);
+            valid = to_score(value, &scratch, &x->score);
         } else if (s->has_by) {
             if (!view_allocates(s->view, value.size)) break;
             x->weight_at = s->text.size;
@@ -198,10 +198,10 @@ static bool weigh(struct sort *s, struct reply *out)
             x->weight_at = x->at, x->weight_size = x->size;
         }
     }
-    buf_deinit(&room);
-    if (!sound && !s->view->missed)
+    buf_deinit(&scratch);
+    if (!valid && !s->view->missed)
         reply_error(out, "ERR One or more scores can't be converted into double");
-    return sound && !s->view->missed;
+    return valid && !s->view->missed;
 }
 
 /* Equal weights: by the items themselves. */
@@ -210,8 +210,8 @@ static int compare(const void *a, const void *b, void *ctx)
     const struct sort *s = ctx;
     const struct item *x = a, *y = b;
     int c = (x->score > y->score) - (x->score < y->score);
-    if (s->alpha) c = (int)x->weighed - (int)y->weighed;
-    if (!c && s->alpha && x->weighed)
+    if (s->alpha) c = (int)x->has_weight - (int)y->has_weight;
+    if (!c && s->alpha && x->has_weight)
         c = bytes_compare(bytes_of(s->text.data + x->weight_at, x->weight_size),
                           bytes_of(s->text.data + y->weight_at, y->weight_size));
     if (!c) c = bytes_compare(item_text(s, x), item_text(s, y));
@@ -221,15 +221,15 @@ static int compare(const void *a, const void *b, void *ctx)
 /* ---- items ---- */
 
 /* `count` of them from rank `from` on, or, `back`, from so many before the last one down. */
-static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t count, bool back)
+static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t count, bool reverse)
 {
-    struct elements *e = &c->map[0];
-    struct elements_place p;
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
     if (!view_allocates(s->view, count * sizeof *s->item)) return;
     s->item = mem_zalloc((count + 1) * sizeof *s->item);
-    c->rows.whole = count > e->count / 2;
-    bool more = count && elements_at(e, back ? e->count - 1 - from : from, &p);
-    for (; more; more = back ? elements_previous(e, &p) : elements_next(e, &p)) {
+    c->rows.prefetch_all = count > e->count / 2;
+    bool more = count && counted_map_at(e, reverse ? e->count - 1 - from : from, &p);
+    for (; more; more = reverse ? counted_map_prev(e, &p) : counted_map_next(e, &p)) {
         struct bytes item = c->o.type == OBJECT_LIST ? p.value : collection_member(p.key);
         if (!view_allocates(s->view, item.size)) break;
         s->item[s->items++] = (struct item){.at = s->text.size, .size = item.size};
@@ -239,7 +239,7 @@ static void load(struct sort *s, struct collection *c, uint64_t from, uint64_t c
 }
 
 /* What LIMIT leaves of `size`. */
-static void cut(const struct sort *s, uint64_t size, uint64_t *from, uint64_t *count)
+static void apply_limit(const struct sort *s, uint64_t size, uint64_t *from, uint64_t *count)
 {
     *from = s->start < 0 ? 0 : (uint64_t)s->start < size ? (uint64_t)s->start : size;
     *count = size - *from;
@@ -253,18 +253,18 @@ static void reply_items(struct sort *s, uint64_t from, uint64_t count, struct re
     struct bytes value;
     reply_array(out, count * (s->gets ? s->gets : 1));
     /* Nils are not checked as strings are, so the size is checked for each item. */
-    for (uint64_t i = from; i < from + count && view_reply_takes(s->view, out->out, 0); i++) {
+    for (uint64_t i = from; i < from + count && view_reply_reserve(s->view, out->out, 0); i++) {
         if (!s->gets) reply_bulk(out, item_text(s, &s->item[i]));
         for (uint32_t g = 0; g < s->gets && !s->view->missed; g++)
-            look_up(s, &s->get[g], &s->item[i], &value) ? reply_bulk(out, value) : reply_nil(out);
+            lookup(s, &s->get[g], &s->item[i], &value) ? reply_bulk(out, value) : reply_nil(out);
     }
 }
 
-static void append(struct elements *e, struct bytes item)
+static void append(struct counted_map *e, struct bytes item)
 {
-    struct elements_place end;
-    (void)elements_at(e, e->count, &end);
-    (void)elements_insert(e, &end, (struct bytes){0}, item);
+    struct counted_map_cursor end;
+    (void)counted_map_at(e, e->count, &end);
+    (void)counted_map_insert(e, &end, (struct bytes){0}, item);
 }
 
 static void store_items(struct sort *s, uint64_t from, uint64_t count, struct reply *out)
@@ -278,7 +278,7 @@ static void store_items(struct sort *s, uint64_t from, uint64_t count, struct re
         if (!s->gets) append(&c.map[0], item_text(s, &s->item[i]));
         for (uint32_t g = 0; g < s->gets && !s->view->missed; g++)
             append(&c.map[0],
-                   look_up(s, &s->get[g], &s->item[i], &value) ? value : (struct bytes){0});
+                   lookup(s, &s->get[g], &s->item[i], &value) ? value : (struct bytes){0});
     }
     reply_i64(out, (int64_t)c.map[0].count);
     collection_end(&c);
@@ -287,11 +287,11 @@ static void store_items(struct sort *s, uint64_t from, uint64_t count, struct re
 static void sort(struct sort *s, struct collection *c, struct reply *out)
 {
     uint64_t from, count, size = c->map[0].count;
-    bool sorts = !s->has_by || s->by.named;
+    bool sorts = !s->has_by || s->by.has_star;
     /* What is stored, or given to a script, has a known order. */
     if (!sorts && (s->stores || s->view->scripted) && c->o.type == OBJECT_SET)
         sorts = s->alpha = true, s->has_by = false;
-    cut(s, size, &from, &count);
+    apply_limit(s, size, &from, &count);
     if (!view_sorts(s->view, sorts ? size : count)) return;
     if (!view_work(s->view, count * s->gets * GET_NS)) return;
     if (sorts) {
@@ -301,7 +301,7 @@ static void sort(struct sort *s, struct collection *c, struct reply *out)
             (void)touch(s, &s->get[g], 0, s->items); /* with those of BY */
         if (s->has_by) (void)touch(s, &s->by, 0, s->items);
         if (s->denied) return reply_error(out, ERR_DENIED);
-        if (s->view->missed || !weigh(s, out)) return;
+        if (s->view->missed || !load_weights(s, out)) return;
         qsort_r(s->item, s->items, sizeof *s->item, compare, s);
     } else {
         load(s, c, from, count, s->desc);
@@ -327,7 +327,7 @@ static void run(struct view *v, const struct cmd_args *a, bool may_store, struct
     struct object o;
     if (parse(&s, a, may_store, out) && object_get(v, a->v[1], &o) == OBJECT_OK) {
         if (is_sortable(o.type)) {
-            o.type ? collection_of(v, &o, &c) : collection_new(v, &o, OBJECT_LIST, &c);
+            o.type ? collection_open(v, &o, &c) : collection_new(v, &o, OBJECT_LIST, &c);
             sort(&s, &c, out);
             collection_end(&c);
         } else {
@@ -354,13 +354,13 @@ static void cmd_sort_ro(struct view *v, const struct cmd_args *a, struct reply *
 #define SYNTAX "key [BY pattern] [LIMIT offset count] [GET pattern] [ASC|DESC] "
 
 const struct command sort_commands[] = {
-    {"sort", NULL, -2, CMD_WRITE | CMD_DENYOOM | CMD_ROAMS, .first = 1, .last = 1, .step = 1,
+    {"sort", NULL, -2, CMD_WRITE | CMD_DENYOOM | CMD_UNDECLARED_KEYS, .first = 1, .last = 1, .step = 1,
      .group = "generic", .fn = cmd_sort, .since = "1.0.0",
      .complexity = "O(N log N) where N is the number of items",
      .summary = "Sorts a list, a set or a sorted set, by itself or by other keys, which may lie "
                 "anywhere; GET may come several times",
      .syntax = SYNTAX "[ALPHA] [STORE destination]", .keys = find_keys},
-    {"sort_ro", NULL, -2, CMD_READONLY | CMD_ROAMS, .first = 1, .last = 1, .step = 1,
+    {"sort_ro", NULL, -2, CMD_READONLY | CMD_UNDECLARED_KEYS, .first = 1, .last = 1, .step = 1,
      .group = "generic", .fn = cmd_sort_ro, .since = "7.0.0",
      .complexity = "O(N log N) where N is the number of items",
      .summary = "SORT without STORE, for who may only read", .syntax = SYNTAX "[ALPHA]"},

@@ -49,20 +49,20 @@ static void string(struct node *n, struct bytes s)
 static bool has_names(const struct node *n, struct bytes fields)
 {
     struct reader names = reader_of(buf_bytes(&n->names)), r = reader_of(fields);
-    while (reader_left(&r)) {
-        if (!reader_left(&names) || !bytes_equal(reader_blob(&names), reader_blob(&r)))
+    while (reader_remaining(&r)) {
+        if (!reader_remaining(&names) || !bytes_equal(reader_blob(&names), reader_blob(&r)))
             return false;
         (void)reader_blob(&r);
     }
-    return !reader_left(&names);
+    return !reader_remaining(&names);
 }
 
-static void node_begin(struct node *n, const struct elements_place *p, uint64_t entries)
+static void node_begin(struct node *n, const struct counted_map_cursor *p, uint64_t entries)
 {
     n->first = stream_entry_id(p);
     n->fields = n->items = 0;
     buf_clear(&n->names);
-    for (struct reader r = reader_of(p->value); reader_left(&r); n->fields++) {
+    for (struct reader r = reader_of(p->value); reader_remaining(&r); n->fields++) {
         buf_blob(&n->names, reader_blob(&r));
         (void)reader_blob(&r);
     }
@@ -70,23 +70,23 @@ static void node_begin(struct node *n, const struct elements_place *p, uint64_t 
     number(n, (int64_t)entries);
     number(n, 0); /* deleted ones */
     number(n, n->fields);
-    for (struct reader r = reader_of(buf_bytes(&n->names)); reader_left(&r);)
+    for (struct reader r = reader_of(buf_bytes(&n->names)); reader_remaining(&r);)
         string(n, reader_blob(&r));
     number(n, 0);
 }
 
-static void node_entry(struct node *n, const struct elements_place *p)
+static void node_entry(struct node *n, const struct counted_map_cursor *p)
 {
     struct stream_id id = stream_entry_id(p);
     bool same = has_names(n, p->value);
     uint32_t fields = 0, before = n->items;
-    for (struct reader r = reader_of(p->value); reader_left(&r); fields++)
+    for (struct reader r = reader_of(p->value); reader_remaining(&r); fields++)
         (void)reader_blob(&r), (void)reader_blob(&r);
     number(n, same ? SAME_FIELDS : 0);
     number(n, (int64_t)(id.ms - n->first.ms));
     number(n, (int64_t)(id.seq - n->first.seq));
     if (!same) number(n, fields);
-    for (struct reader r = reader_of(p->value); reader_left(&r);) {
+    for (struct reader r = reader_of(p->value); reader_remaining(&r);) {
         struct bytes name = reader_blob(&r), value = reader_blob(&r);
         if (!same) string(n, name);
         string(n, value);
@@ -105,12 +105,12 @@ static void node_end(struct node *n, struct buf *out)
 static bool put_node(struct stream *s, struct node *n, uint64_t rank, uint64_t entries,
                      struct buf *out)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     bool more = stream_entry_at(s, rank, &p);
     if (more) node_begin(n, &p, entries);
     for (uint64_t i = 0; i < entries && more; i++) {
         node_entry(n, &p);
-        more = i + 1 == entries || elements_next(&s->c.map[0], &p);
+        more = i + 1 == entries || counted_map_next(&s->c.map[0], &p);
     }
     if (more) node_end(n, out);
     return more;
@@ -121,14 +121,14 @@ static bool put_node(struct stream *s, struct node *n, uint64_t rank, uint64_t e
 static uint64_t rough_bytes(struct view *v, const struct object *o)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint64_t bytes = 0;
-    collection_of(v, o, &c);
+    collection_open(v, o, &c);
     for (unsigned i = 0; i < collection_maps(o->type); i++) {
-        struct elements *e = &c.map[i];
+        struct counted_map *e = &c.map[i];
         uint64_t n = 0, size = 0;
-        bool more = e->depth && elements_at(e, 0, &p);
-        for (; more && n < 100; more = elements_next(e, &p), n++) size += p.key.size + p.value.size;
+        bool more = e->depth && counted_map_at(e, 0, &p);
+        for (; more && n < 100; more = counted_map_next(e, &p), n++) size += p.key.size + p.value.size;
         if (n) bytes += size * e->count / n;
     }
     collection_end(&c);
@@ -152,8 +152,8 @@ static void put_group_pending(struct stream *s, const struct stream_group *g, st
     rdb_put_length(out, all.count);
     for (uint64_t i = 0; i < all.count && stream_pending_at(s, all.rank + i, &p); i++) {
         put_raw_id(out, p.id);
-        buf_u64(out, (uint64_t)p.since_ms);
-        rdb_put_length(out, p.times);
+        buf_u64(out, (uint64_t)p.delivered_ms);
+        rdb_put_length(out, p.delivery_count);
     }
 }
 
@@ -177,7 +177,7 @@ static void put_groups(struct stream *s, struct buf *out)
     for (uint64_t i = 0; i < groups.count && stream_group_at(s, groups.rank + i, &g); i++) {
         rdb_put_string(out, g.name);
         put_id(out, g.last);
-        rdb_put_length(out, (uint64_t)g.read);
+        rdb_put_length(out, (uint64_t)g.entries_read);
         put_group_pending(s, &g, out);
         struct stream_span consumers = stream_consumers(s, &g);
         rdb_put_length(out, consumers.count);
@@ -191,12 +191,12 @@ static void put_groups(struct stream *s, struct buf *out)
 /* All but the entries. */
 static void put_rest(struct stream *s, struct buf *out)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     bool any = stream_length(s) && stream_entry_at(s, 0, &p);
     rdb_put_length(out, stream_length(s));
     put_id(out, s->last);
     put_id(out, any ? stream_entry_id(&p) : (struct stream_id){0});
-    put_id(out, s->erased);
+    put_id(out, s->max_deleted);
     rdb_put_length(out, s->added);
     put_groups(s, out);
 }
@@ -206,8 +206,8 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
 {
     struct stream s;
     struct node n = {0};
-    struct buf said = {0};
-    if (!stream_get(v, o->key, &s, &(struct reply){&said, 2})) return false;
+    struct buf reply_bytes = {0};
+    if (!stream_get(v, o->key, &s, &(struct reply){&reply_bytes, 2})) return false;
     uint64_t length = stream_length(&s), each = node_entries(v, o, length), rank = part->from;
     if (!rank) {
         buf_u8(out, RDB_STREAM_2);
@@ -222,7 +222,7 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
         part->next = rank;
     else
         put_rest(&s, out);
-    buf_deinit(&n.names), buf_deinit(&n.pack), buf_deinit(&said);
+    buf_deinit(&n.names), buf_deinit(&n.pack), buf_deinit(&reply_bytes);
     stream_end(&s);
     return !v->missed;
 }

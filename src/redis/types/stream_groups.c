@@ -64,7 +64,7 @@ static bool xgroup_open(struct view *v, const struct cmd_args *a, bool make, str
                         struct reply *out)
 {
     if (!stream_get(v, a->v[2], s, out)) return false;
-    if (s->there || make) return true;
+    if (s->exists || make) return true;
     reply_error(out,
                 "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you "
                 "may want to use the MKSTREAM option to create an empty stream "
@@ -110,8 +110,8 @@ static void cmd_xgroup_create(struct view *v, const struct cmd_args *a, struct r
             reply_error(out, "BUSYGROUP Consumer Group name already exists");
         } else {
             g.last = last;
-            g.read = o.read;
-            s.there = true;
+            g.entries_read = o.read;
+            s.exists = true;
             stream_group_put(&s, &g);
             reply_ok(out);
         }
@@ -127,7 +127,7 @@ static void cmd_xgroup_setid(struct view *v, const struct cmd_args *a, struct re
     struct group_options o;
     if (!parse_group_options(a, false, &o, out) || !xgroup_open_group(v, a, &s, &g, out)) return;
     if (parse_last(&s, a->v[4], &g.last, out)) {
-        g.read = o.read;
+        g.entries_read = o.read;
         stream_group_put(&s, &g);
         reply_ok(out);
     }
@@ -193,16 +193,16 @@ static void cmd_xack(struct view *v, const struct cmd_args *a, struct reply *out
     int64_t done = 0;
     bool found;
     if (!group_get(v, a->v[1], a->v[2], &s, &g, &found, out)) return;
-    bool sound = true;
-    for (uint32_t i = 3; found && sound && i < a->count; i++)
-        sound = stream_id_parse(a->v[i], 0, &id, out);
-    for (uint32_t i = 3; found && sound && i < a->count; i++) {
+    bool valid = true;
+    for (uint32_t i = 3; found && valid && i < a->count; i++)
+        valid = stream_id_parse(a->v[i], 0, &id, out);
+    for (uint32_t i = 3; found && valid && i < a->count; i++) {
         (void)stream_id_parse(a->v[i], 0, &id, NULL);
         if (!stream_pending_find(&s, &g, id, &p)) continue;
         stream_pending_drop(&s, &g, &p);
         done++;
     }
-    if (sound) reply_i64(out, done);
+    if (valid) reply_i64(out, done);
     stream_end(&s);
 }
 
@@ -307,7 +307,7 @@ static void reply_summary(struct stream *s, const struct stream_group *g, struct
         return;
     stream_reply_id(first.id, out);
     stream_reply_id(last.id, out);
-    size_t from = out->out->size, answers = 0;
+    size_t from = out->out->size, reply_count = 0;
     for (uint64_t i = 0; i < consumers.count; i++) {
         if (!stream_consumer_at(s, consumers.rank + i, &c)) return;
         uint64_t pending = pending_of(s, c.number).count;
@@ -315,24 +315,24 @@ static void reply_summary(struct stream *s, const struct stream_group *g, struct
         reply_array(out, 2);
         reply_bulk(out, c.name);
         reply_bulk_i64(out, (int64_t)pending);
-        answers++;
+        reply_count++;
     }
     size_t end = out->out->size;
-    reply_array(out, answers);
-    reply_lift(out, end, from);
+    reply_array(out, reply_count);
+    reply_move_header(out, end, from);
 }
 
-struct asked {
+struct pending_query {
     struct stream_id from, to;
     int64_t idle_ms, count;
     const struct bytes *consumer; /* NULL: all */
 };
 
 /* [IDLE min-idle-time] start end count [consumer], from argument 3 on */
-static bool parse_asked(const struct cmd_args *a, struct asked *q, struct reply *out)
+static bool parse_pending_query(const struct cmd_args *a, struct pending_query *q, struct reply *out)
 {
     uint32_t i = 3;
-    *q = (struct asked){0};
+    *q = (struct pending_query){0};
     if (a->count < 6 || a->count > 9) return reply_error(out, ERR_SYNTAX), false;
     if (bytes_equal_nocase(a->v[i], "idle")) {
         if (!bytes_to_i64(a->v[4], &q->idle_ms)) return reply_error(out, ERR_NOT_INTEGER), false;
@@ -345,31 +345,31 @@ static bool parse_asked(const struct cmd_args *a, struct asked *q, struct reply 
            stream_id_parse_end(a->v[i + 1], &q->to, out);
 }
 
-static void reply_pending(struct stream *s, const struct stream_group *g, const struct asked *q,
+static void reply_pending(struct stream *s, const struct stream_group *g, const struct pending_query *q,
                           struct reply *out)
 {
     struct stream_consumer c = {.number = g->number};
     struct stream_pending p;
-    struct elements_place at = {0};
+    struct counted_map_cursor at = {0};
     size_t from = out->out->size;
-    int64_t answers = 0;
+    int64_t reply_count = 0;
     if (q->consumer && !stream_consumer_find(s, g, *q->consumer, &c)) return reply_array(out, 0);
     struct stream_span span = stream_pending(s, c.number, q->from, q->to);
-    for (uint64_t i = 0; i < span.count && answers < q->count; i++) {
+    for (uint64_t i = 0; i < span.count && reply_count < q->count; i++) {
         if (!stream_pending_walk(s, span.rank + i, &at, &p)) return;
         if (q->consumer) (void)stream_pending_find(s, g, p.id, &p);
-        if (q->idle_ms && s->c.rows.view->now_ms - p.since_ms < q->idle_ms) continue;
-        if (c.number != p.consumer && !stream_consumer_numbered(s, p.consumer, &c)) return;
+        if (q->idle_ms && s->c.rows.view->now_ms - p.delivered_ms < q->idle_ms) continue;
+        if (c.number != p.consumer && !stream_consumer_by_number(s, p.consumer, &c)) return;
         reply_array(out, 4);
         stream_reply_id(p.id, out);
         reply_bulk(out, c.name);
-        reply_i64(out, idle_of(s, p.since_ms));
-        reply_i64(out, (int64_t)p.times);
-        answers++;
+        reply_i64(out, idle_of(s, p.delivered_ms));
+        reply_i64(out, (int64_t)p.delivery_count);
+        reply_count++;
     }
     size_t end = out->out->size;
-    reply_array(out, (size_t)answers);
-    reply_lift(out, end, from);
+    reply_array(out, (size_t)reply_count);
+    reply_move_header(out, end, from);
 }
 
 /* XPENDING key group [[IDLE min-idle-time] start end count [consumer]] */
@@ -377,8 +377,8 @@ static void cmd_xpending(struct view *v, const struct cmd_args *a, struct reply 
 {
     struct stream s;
     struct stream_group g;
-    struct asked q;
-    if (a->count > 3 && !parse_asked(a, &q, out)) return;
+    struct pending_query q;
+    if (a->count > 3 && !parse_pending_query(a, &q, out)) return;
     if (!group_open(v, a->v[1], a->v[2], &s, &g, out)) return;
     a->count == 3 ? reply_summary(&s, &g, out) : reply_pending(&s, &g, &q, out);
     stream_end(&s);
@@ -387,9 +387,9 @@ static void cmd_xpending(struct view *v, const struct cmd_args *a, struct reply 
 /* ---- claiming ---- */
 
 struct claim {
-    int64_t least_ms;      /* it must have been idle for so long */
-    int64_t since_ms;      /* then it is pending since; -1: now */
-    int64_t times;         /* given so often; -1: once more */
+    int64_t min_idle_ms;      /* it must have been idle for so long */
+    int64_t delivered_ms;      /* then it is pending since; -1: now */
+    int64_t delivery_count;         /* given so often; -1: once more */
     struct stream_id last; /* XCLAIM: delivered to the group */
     bool force, only_ids;
     struct stream_consumer to; /* number 0: has got nothing yet, and may not be there */
@@ -425,14 +425,14 @@ static bool parse_claim_option(const struct cmd_args *a, uint32_t *i, int64_t no
     uint32_t at = *i;
     *i += 2;
     if (at + 1 < a->count && bytes_equal_nocase(word, "idle")) {
-        if (!parse_claim_number(a, at, "IDLE", &c->since_ms, out)) return false;
-        if (__builtin_sub_overflow(now_ms, c->since_ms, &c->since_ms)) c->since_ms = now_ms;
+        if (!parse_claim_number(a, at, "IDLE", &c->delivered_ms, out)) return false;
+        if (__builtin_sub_overflow(now_ms, c->delivered_ms, &c->delivered_ms)) c->delivered_ms = now_ms;
         return true;
     }
     if (at + 1 < a->count && bytes_equal_nocase(word, "time"))
-        return parse_claim_number(a, at, "TIME", &c->since_ms, out);
+        return parse_claim_number(a, at, "TIME", &c->delivered_ms, out);
     if (at + 1 < a->count && bytes_equal_nocase(word, "retrycount"))
-        return parse_claim_number(a, at, "RETRYCOUNT", &c->times, out);
+        return parse_claim_number(a, at, "RETRYCOUNT", &c->delivery_count, out);
     if (at + 1 < a->count && bytes_equal_nocase(word, "lastid"))
         return stream_id_parse(a->v[at + 1], 0, &c->last, out);
     *i = at + 1;
@@ -446,18 +446,18 @@ static bool parse_claim(const struct cmd_args *a, int64_t now_ms, struct claim *
                         struct reply *out)
 {
     struct stream_id id;
-    *c = (struct claim){.since_ms = -1, .times = -1, .ids = 5, .to.name = a->v[3]};
-    if (!parse_idle(a->v[4], "XCLAIM", &c->least_ms, out)) return false;
+    *c = (struct claim){.delivered_ms = -1, .delivery_count = -1, .ids = 5, .to.name = a->v[3]};
+    if (!parse_idle(a->v[4], "XCLAIM", &c->min_idle_ms, out)) return false;
     while (c->ids < a->count && stream_id_parse(a->v[c->ids], 0, &id, NULL)) c->ids++;
     for (uint32_t i = c->ids; i < a->count;)
         if (!parse_claim_option(a, &i, now_ms, c, out)) return false;
-    if (c->since_ms < 0 || c->since_ms > now_ms) c->since_ms = now_ms;
+    if (c->delivered_ms < 0 || c->delivered_ms > now_ms) c->delivered_ms = now_ms;
     return true;
 }
 
 /* Gives a pending entry to the consumer, who is answered with it. */
-static void give(struct stream *s, const struct stream_group *g, struct claim *c,
-                 struct stream_pending *p, const struct elements_place *entry, struct reply *out)
+static void claim_entry(struct stream *s, const struct stream_group *g, struct claim *c,
+                 struct stream_pending *p, const struct counted_map_cursor *entry, struct reply *out)
 {
     if (!c->to.number) {
         (void)stream_consumer_find(s, g, c->to.name, &c->to);
@@ -465,11 +465,11 @@ static void give(struct stream *s, const struct stream_group *g, struct claim *c
         stream_consumer_put(s, g, &c->to);
     }
     p->consumer = c->to.number;
-    p->since_ms = c->since_ms;
-    if (c->times >= 0)
-        p->times = (uint64_t)c->times;
+    p->delivered_ms = c->delivered_ms;
+    if (c->delivery_count >= 0)
+        p->delivery_count = (uint64_t)c->delivery_count;
     else if (!c->only_ids)
-        p->times++;
+        p->delivery_count++;
     stream_pending_put(s, g, p);
     c->only_ids ? stream_reply_id(p->id, out) : stream_reply_entry(entry, out);
 }
@@ -479,9 +479,9 @@ static void claim(struct stream *s, struct stream_group *g, struct claim *c,
                   const struct cmd_args *a, struct reply *out)
 {
     struct stream_pending p;
-    struct elements_place entry;
+    struct counted_map_cursor entry;
     struct stream_id id;
-    size_t from = out->out->size, answers = 0;
+    size_t from = out->out->size, reply_count = 0;
     for (uint32_t i = 5; i < c->ids; i++) {
         (void)stream_id_parse(a->v[i], 0, &id, NULL);
         bool pending = stream_pending_find(s, g, id, &p);
@@ -489,14 +489,14 @@ static void claim(struct stream *s, struct stream_group *g, struct claim *c,
             if (pending && !s->c.rows.view->missed) stream_pending_drop(s, g, &p);
             continue;
         }
-        if (pending ? idle_of(s, p.since_ms) < c->least_ms : !c->force) continue;
-        if (!pending) p.times = 1;
-        give(s, g, c, &p, &entry, out);
-        answers++;
+        if (pending ? idle_of(s, p.delivered_ms) < c->min_idle_ms : !c->force) continue;
+        if (!pending) p.delivery_count = 1;
+        claim_entry(s, g, c, &p, &entry, out);
+        reply_count++;
     }
     size_t end = out->out->size;
-    reply_array(out, answers);
-    reply_lift(out, end, from);
+    reply_array(out, reply_count);
+    reply_move_header(out, end, from);
 }
 
 /* XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds]
@@ -519,13 +519,13 @@ static void cmd_xclaim(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* ---- XAUTOCLAIM ---- */
 
-#define LOOKED_AT 10 /* pending entries, for each that may be claimed */
+#define AUTOCLAIM_SCAN_FACTOR 10 /* pending entries, for each that may be claimed */
 
 static bool parse_autoclaim(const struct cmd_args *a, int64_t now_ms, struct claim *c,
                             struct reply *out)
 {
-    *c = (struct claim){.since_ms = now_ms, .times = -1, .count = 100, .to.name = a->v[3]};
-    if (!parse_idle(a->v[4], "XAUTOCLAIM", &c->least_ms, out) ||
+    *c = (struct claim){.delivered_ms = now_ms, .delivery_count = -1, .count = 100, .to.name = a->v[3]};
+    if (!parse_idle(a->v[4], "XAUTOCLAIM", &c->min_idle_ms, out) ||
         !stream_id_parse_start(a->v[5], &c->from, out))
         return false;
     for (uint32_t i = 6; i < a->count; i++) {
@@ -556,30 +556,30 @@ static void claim_idle(struct stream *s, const struct stream_group *g, struct cl
                        struct reply *out)
 {
     struct stream_pending p;
-    struct elements_place entry;
+    struct counted_map_cursor entry;
     struct buf claimed = {0}, deleted = {0};
-    struct reply some = reply_part(out, &claimed), none = reply_part(out, &deleted);
-    size_t answers = 0, gone = 0;
-    int64_t tries = c->count * LOOKED_AT;
+    struct reply claimed_reply = reply_part(out, &claimed), deleted_reply = reply_part(out, &deleted);
+    size_t reply_count = 0, deleted_count = 0;
+    int64_t tries = c->count * AUTOCLAIM_SCAN_FACTOR;
     bool more = next_pending(s, g, c->from, &p);
-    while (more && tries-- > 0 && (int64_t)(answers + gone) < c->count) {
+    while (more && tries-- > 0 && (int64_t)(reply_count + deleted_count) < c->count) {
         struct stream_id next = p.id;
         if (!stream_find(s, p.id, &entry)) {
             if (s->c.rows.view->missed) break;
             stream_pending_drop(s, g, &p);
-            stream_reply_id(p.id, &none);
-            gone++;
-        } else if (idle_of(s, p.since_ms) >= c->least_ms) {
-            give(s, g, c, &p, &entry, &some);
-            answers++;
+            stream_reply_id(p.id, &deleted_reply);
+            deleted_count++;
+        } else if (idle_of(s, p.delivered_ms) >= c->min_idle_ms) {
+            claim_entry(s, g, c, &p, &entry, &claimed_reply);
+            reply_count++;
         }
-        more = stream_id_up(&next) && next_pending(s, g, next, &p);
+        more = stream_id_increment(&next) && next_pending(s, g, next, &p);
     }
     reply_array(out, 3);
     stream_reply_id(more ? p.id : (struct stream_id){0}, out);
-    reply_array(out, answers);
+    reply_array(out, reply_count);
     reply_append_part(out, &claimed);
-    reply_array(out, gone);
+    reply_array(out, deleted_count);
     reply_append_part(out, &deleted);
     buf_deinit(&claimed), buf_deinit(&deleted);
 }

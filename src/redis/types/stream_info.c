@@ -13,7 +13,7 @@ static void put_lag(struct stream *s, const struct stream_group *g, struct reply
 {
     int64_t lag;
     reply_bulk_str(out, "entries-read");
-    g->read < 0 ? reply_nil(out) : reply_i64(out, g->read);
+    g->entries_read < 0 ? reply_nil(out) : reply_i64(out, g->entries_read);
     reply_bulk_str(out, "lag");
     stream_group_lag(s, g, &lag) ? reply_i64(out, lag) : reply_nil(out);
 }
@@ -39,7 +39,7 @@ static struct stream_span pending_of(struct stream *s, uint64_t number)
 static bool info_open(struct view *v, const struct cmd_args *a, struct stream *s, struct reply *out)
 {
     if (!stream_get(v, a->v[2], s, out)) return false;
-    if (s->there) return true;
+    if (s->exists) return true;
     reply_error(out, ERR_NO_KEY);
     stream_end(s);
     return false;
@@ -98,7 +98,7 @@ void stream_info_consumers(struct view *v, const struct cmd_args *a, struct repl
 
 static void put_entry(const char *name, struct stream *s, bool last, struct reply *out)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint64_t length = stream_length(s);
     reply_bulk_str(out, name);
     if (!length)
@@ -110,13 +110,13 @@ static void put_entry(const char *name, struct stream *s, bool last, struct repl
 /* What both forms begin with. */
 static void put_stream(struct stream *s, struct reply *out)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint64_t length = stream_length(s), blocks = (length + 99) / 100; /* Redis's, or so */
     put_i64("length", (int64_t)length, out);
     put_i64("radix-tree-keys", (int64_t)blocks, out);
     put_i64("radix-tree-nodes", (int64_t)blocks + 1, out);
     put_id("last-generated-id", s->last, out);
-    put_id("max-deleted-entry-id", s->erased, out);
+    put_id("max-deleted-entry-id", s->max_deleted, out);
     put_i64("entries-added", (int64_t)s->added, out);
     struct stream_id first = {0};
     if (length && stream_entry_at(s, 0, &p)) first = stream_entry_id(&p);
@@ -124,30 +124,30 @@ static void put_stream(struct stream *s, struct reply *out)
 }
 
 /* Of a group, or of one of its consumers: whose name is then left out. */
-static void put_pending(struct stream *s, const struct stream_group *g, uint64_t of, uint64_t most,
+static void put_pending(struct stream *s, const struct stream_group *g, uint64_t owner, uint64_t max,
                         struct reply *out)
 {
     struct stream_pending p;
     struct stream_consumer c = {0};
-    struct elements_place at = {0};
-    struct stream_span all = pending_of(s, of);
+    struct counted_map_cursor at = {0};
+    struct stream_span all = pending_of(s, owner);
     put_i64("pel-count", (int64_t)all.count, out);
     reply_bulk_str(out, "pending");
-    if (most && all.count > most) all.count = most;
+    if (max && all.count > max) all.count = max;
     reply_array(out, all.count);
     for (uint64_t i = 0; i < all.count && stream_pending_walk(s, all.rank + i, &at, &p); i++) {
-        if (of != g->number) (void)stream_pending_find(s, g, p.id, &p);
-        reply_array(out, of == g->number ? 4 : 3);
+        if (owner != g->number) (void)stream_pending_find(s, g, p.id, &p);
+        reply_array(out, owner == g->number ? 4 : 3);
         stream_reply_id(p.id, out);
-        if (of == g->number &&
-            (c.number == p.consumer || stream_consumer_numbered(s, p.consumer, &c)))
+        if (owner == g->number &&
+            (c.number == p.consumer || stream_consumer_by_number(s, p.consumer, &c)))
             reply_bulk(out, c.name);
-        reply_i64(out, p.since_ms);
-        reply_i64(out, (int64_t)p.times);
+        reply_i64(out, p.delivered_ms);
+        reply_i64(out, (int64_t)p.delivery_count);
     }
 }
 
-static void put_group(struct stream *s, const struct stream_group *g, uint64_t most,
+static void put_group(struct stream *s, const struct stream_group *g, uint64_t max,
                       struct reply *out)
 {
     struct stream_consumer c;
@@ -156,7 +156,7 @@ static void put_group(struct stream *s, const struct stream_group *g, uint64_t m
     put_name(g->name, out);
     put_id("last-delivered-id", g->last, out);
     put_lag(s, g, out);
-    put_pending(s, g, g->number, most, out);
+    put_pending(s, g, g->number, max, out);
     reply_bulk_str(out, "consumers");
     reply_array(out, all.count);
     for (uint64_t i = 0; i < all.count && stream_consumer_at(s, all.rank + i, &c); i++) {
@@ -164,16 +164,16 @@ static void put_group(struct stream *s, const struct stream_group *g, uint64_t m
         put_name(c.name, out);
         put_i64("seen-time", c.seen_ms, out);
         put_i64("active-time", c.active_ms ? c.active_ms : -1, out);
-        put_pending(s, g, c.number, most, out);
+        put_pending(s, g, c.number, max, out);
     }
 }
 
 /* `most` 0: all */
-static void put_full(struct stream *s, uint64_t most, struct reply *out)
+static void put_full(struct stream *s, uint64_t max, struct reply *out)
 {
     struct stream_group g;
     struct stream_span entries = {.count = stream_length(s)}, all = stream_groups(s);
-    if (most && entries.count > most) entries.count = most;
+    if (max && entries.count > max) entries.count = max;
     reply_map(out, 9);
     put_stream(s, out);
     reply_bulk_str(out, "entries");
@@ -181,14 +181,14 @@ static void put_full(struct stream *s, uint64_t most, struct reply *out)
     reply_bulk_str(out, "groups");
     reply_array(out, all.count);
     for (uint64_t i = 0; i < all.count && stream_group_at(s, all.rank + i, &g); i++)
-        put_group(s, &g, most, out);
+        put_group(s, &g, max, out);
 }
 
 /* XINFO STREAM key [FULL [COUNT count]] */
 void stream_info_stream(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
-    int64_t most = 10;
+    int64_t max = 10;
     bool full = a->count > 3 && bytes_equal_nocase(a->v[3], "full");
     bool counted = full && a->count == 6 && bytes_equal_nocase(a->v[4], "count");
     if (!info_open(v, a, &s, out)) return;
@@ -197,10 +197,10 @@ void stream_info_stream(struct view *v, const struct cmd_args *a, struct reply *
                      "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XINFO "
                      "HELP.",
                      TEXT(a->v[1]));
-    } else if (counted && !bytes_to_i64(a->v[5], &most)) {
+    } else if (counted && !bytes_to_i64(a->v[5], &max)) {
         reply_error(out, ERR_NOT_INTEGER);
     } else if (full) {
-        put_full(&s, most < 0 ? 10 : (uint64_t)most, out);
+        put_full(&s, max < 0 ? 10 : (uint64_t)max, out);
     } else {
         reply_map(out, 10);
         put_stream(&s, out);

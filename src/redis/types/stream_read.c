@@ -138,17 +138,17 @@ static bool check_stream(struct view *v, const struct read *r, uint32_t i, struc
     struct stream s;
     struct stream_group g;
     if (!stream_get(v, r->keys[i], &s, out)) return false;
-    bool sound = !r->by_group || stream_group_find(&s, r->group, &g);
-    if (!sound)
+    bool valid = !r->by_group || stream_group_find(&s, r->group, &g);
+    if (!valid)
         reply_errorf(out,
                      "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP "
                      "option",
                      (int)r->keys[i].size, (const char *)r->keys[i].data, (int)r->group.size,
                      (const char *)r->group.data);
     else
-        sound = parse_after(r, &s, r->ids[i], after, out);
+        valid = parse_after(r, &s, r->ids[i], after, out);
     stream_end(&s);
-    return sound;
+    return valid;
 }
 
 /* ---- reading ---- */
@@ -159,10 +159,10 @@ static struct stream_span at_most(struct stream_span span, int64_t count)
     return span;
 }
 
-static struct stream_span behind(const struct read *r, struct stream *s, struct stream_id after)
+static struct stream_span entries_after(const struct read *r, struct stream *s, struct stream_id after)
 {
     struct stream_span span = {0};
-    if (stream_id_up(&after)) span = stream_between(s, after, STREAM_ID_MAX);
+    if (stream_id_increment(&after)) span = stream_between(s, after, STREAM_ID_MAX);
     return at_most(span, r->count);
 }
 
@@ -173,7 +173,7 @@ static void reply_key(struct bytes key, struct reply *out)
 }
 
 /* The consumer as it is from now on. */
-static void see_consumer(const struct read *r, struct stream *s, const struct stream_group *g,
+static void touch_consumer(const struct read *r, struct stream *s, const struct stream_group *g,
                          struct stream_consumer *c)
 {
     (void)stream_consumer_find(s, g, r->consumer, c);
@@ -186,13 +186,13 @@ static void deliver(const struct read *r, struct stream *s, struct stream_group 
                     struct stream_span span, struct reply *out)
 {
     struct stream_consumer c;
-    struct elements_place p;
-    see_consumer(r, s, g, &c);
+    struct counted_map_cursor p;
+    touch_consumer(r, s, g, &c);
     reply_array(out, span.count);
     for (uint64_t i = 0; i < span.count && stream_entry_at(s, span.rank + i, &p); i++) {
         struct stream_id id = stream_entry_id(&p);
         stream_reply_entry(&p, out);
-        stream_group_reads(s, g, id);
+        stream_group_advance(s, g, id);
         if (!r->noack)
             stream_pending_put(s, g,
                                &(struct stream_pending){id, c.number, s->c.rows.view->now_ms, 1});
@@ -206,17 +206,17 @@ static void deliver_again(const struct read *r, struct stream *s, const struct s
 {
     struct stream_consumer c;
     struct stream_pending p;
-    struct elements_place place;
-    see_consumer(r, s, g, &c);
-    (void)stream_id_up(&after);
+    struct counted_map_cursor place;
+    touch_consumer(r, s, g, &c);
+    (void)stream_id_increment(&after);
     struct stream_span span = at_most(stream_pending(s, c.number, after, STREAM_ID_MAX), r->count);
     reply_array(out, span.count);
     for (uint64_t i = 0; i < span.count && stream_pending_at(s, span.rank + i, &p); i++) {
         if (stream_find(s, p.id, &place)) {
             stream_reply_entry(&place, out);
             (void)stream_pending_find(s, g, p.id, &p);
-            p.since_ms = s->c.rows.view->now_ms;
-            p.times++;
+            p.delivered_ms = s->c.rows.view->now_ms;
+            p.delivery_count++;
             stream_pending_put(s, g, &p);
         } else {
             reply_array(out, 2);
@@ -236,7 +236,7 @@ static bool read_stream(struct view *v, const struct read *r, uint32_t i, struct
     if (r->by_group) (void)stream_group_find(&s, r->group, &g);
     bool again = r->by_group && stream_id_compare(after, STREAM_ID_MAX) != 0;
     struct stream_span span = {0};
-    if (!again) span = behind(r, &s, r->by_group ? g.last : after);
+    if (!again) span = entries_after(r, &s, r->by_group ? g.last : after);
     if (again || span.count) reply_key(r->keys[i], out);
     if (again)
         deliver_again(r, &s, &g, after, out);
@@ -254,21 +254,21 @@ static void read_streams(struct view *v, const struct cmd_args *a, bool by_group
     struct read r = {.by_group = by_group};
     struct buf ids = {0};
     struct stream_id after;
-    bool sound = parse_read(a, &r, out);
-    for (uint32_t i = 0; sound && i < r.streams; i++) {
-        sound = check_stream(v, &r, i, &after, out);
+    bool valid = parse_read(a, &r, out);
+    for (uint32_t i = 0; valid && i < r.streams; i++) {
+        valid = check_stream(v, &r, i, &after, out);
         buf_append(&ids, &after, sizeof after);
     }
-    size_t from = out->out->size, answers = 0;
-    for (uint32_t i = 0; sound && i < r.streams; i++) {
+    size_t from = out->out->size, reply_count = 0;
+    for (uint32_t i = 0; valid && i < r.streams; i++) {
         memcpy(&after, ids.data + i * sizeof after, sizeof after);
-        answers += read_stream(v, &r, i, after, out);
+        reply_count += read_stream(v, &r, i, after, out);
     }
     size_t end = out->out->size;
-    if (sound && answers) {
-        out->version < 3 ? reply_array(out, answers) : reply_map(out, answers);
-        reply_lift(out, end, from);
-    } else if (sound) {
+    if (valid && reply_count) {
+        out->version < 3 ? reply_array(out, reply_count) : reply_map(out, reply_count);
+        reply_move_header(out, end, from);
+    } else if (valid) {
         reply_nil_array(out);
     }
     buf_deinit(&ids);
@@ -287,11 +287,11 @@ static void cmd_xreadgroup(struct view *v, const struct cmd_args *a, struct repl
 #define KEYS .first = 1, .last = 1, .step = 1, .keys = read_keys, .group = "stream"
 
 const struct command stream_read_commands[] = {
-    {"xread", NULL, -4, CMD_READONLY, KEYS, .fn = cmd_xread, .awaits = 's', .since = "5.0.0",
+    {"xread", NULL, -4, CMD_READONLY, KEYS, .fn = cmd_xread, .blocks_on = 's', .since = "5.0.0",
      .complexity = "O(log N + M) where M is the number of entries returned",
      .summary = "Returns the entries that came after an id, of some streams; may wait for one",
      .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"},
-    {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .awaits = 'g', .since = "5.0.0",
+    {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .blocks_on = 'g', .since = "5.0.0",
      .complexity = "O(M log N) where M is the number of entries returned",
      .summary = "Gives a consumer entries that are new to its group, or again what it has not "
                 "acknowledged; may wait for one",

@@ -13,9 +13,9 @@ enum trim_by { TRIM_NOTHING, TRIM_LENGTH, TRIM_ID };
 
 struct trim {
     enum trim_by by;
-    bool roughly, limited;
+    bool approximate, limited;
     int64_t length, limit; /* limit 0: none */
-    struct stream_id least;
+    struct stream_id min_id;
     bool has_policy;
     enum stream_policy policy;
 };
@@ -31,11 +31,11 @@ static bool parse_threshold(const struct cmd_args *a, uint32_t *i, struct trim *
                          "compatible");
         return false;
     }
-    t->roughly = value + 1 < a->count && bytes_equal(a->v[value], BYTES("~"));
-    if (t->roughly || (value + 1 < a->count && bytes_equal(a->v[value], BYTES("=")))) value++;
+    t->approximate = value + 1 < a->count && bytes_equal(a->v[value], BYTES("~"));
+    if (t->approximate || (value + 1 < a->count && bytes_equal(a->v[value], BYTES("=")))) value++;
     *i = value;
     t->by = by_length ? TRIM_LENGTH : TRIM_ID;
-    if (!by_length) return stream_id_parse(a->v[value], 0, &t->least, out);
+    if (!by_length) return stream_id_parse(a->v[value], 0, &t->min_id, out);
     if (!bytes_to_i64(a->v[value], &t->length)) return reply_error(out, ERR_NOT_INTEGER), false;
     if (t->length >= 0) return true;
     reply_error(out, "ERR The MAXLEN argument must be >= 0.");
@@ -70,7 +70,7 @@ static bool check_trim(struct trim *t, bool needed, struct reply *out)
                          "strategy");
     else if (needed && !t->by)
         reply_error(out, "ERR syntax error, XTRIM must be called with a trimming strategy");
-    else if (t->limited && !t->roughly)
+    else if (t->limited && !t->approximate)
         reply_error(out, "ERR syntax error, LIMIT cannot be used without the special ~ option");
     else
         return true;
@@ -82,28 +82,28 @@ static uint64_t surplus(struct stream *s, const struct trim *t)
 {
     uint64_t length = stream_length(s), limit = t->limited ? (uint64_t)t->limit : 100 * TRIM_STEP,
              n = 0;
-    struct stream_id last = t->least;
+    struct stream_id last = t->min_id;
     if (t->by == TRIM_LENGTH && length > (uint64_t)t->length) n = length - (uint64_t)t->length;
-    if (t->by == TRIM_ID && stream_id_down(&last))
+    if (t->by == TRIM_ID && stream_id_decrement(&last))
         n = stream_between(s, (struct stream_id){0}, last).count;
-    if (!t->roughly) return n;
+    if (!t->approximate) return n;
     if (n < length) n -= n % TRIM_STEP;
     return limit && n > limit ? limit - limit % TRIM_STEP : n;
 }
 
 static uint64_t trim(struct stream *s, const struct trim *t)
 {
-    struct elements_place p;
-    struct stream_id erased = s->erased;
+    struct counted_map_cursor p;
+    struct stream_id max_deleted = s->max_deleted;
     uint64_t n = surplus(s, t), kept = 0;
-    if (n) events_note(s->c.rows.view, EVENT_TRIMMED, s->c.o.key);
+    if (n) notify_record(s->c.rows.view, EVENT_TRIMMED, s->c.o.key);
     if (t->policy == STREAM_KEEPREF) {
         stream_remove(s, 0, n);
         return n;
     }
     for (uint64_t i = 0; i < n && stream_entry_at(s, kept, &p); i++)
         kept += stream_erase(s, stream_entry_id(&p), t->policy) == 2;
-    if (!kept) s->erased = erased; /* else there is a gap */
+    if (!kept) s->max_deleted = max_deleted; /* else there is a gap */
     return n - kept;
 }
 
@@ -126,18 +126,18 @@ static void cmd_xtrim(struct view *v, const struct cmd_args *a, struct reply *ou
 
 struct add {
     struct trim trim;
-    bool there; /* NOMKSTREAM */
+    bool must_exist; /* NOMKSTREAM */
     bool any_id, any_seq;
     struct stream_id id;
     uint32_t fields; /* the first one's argument */
-    struct stream_token once;
+    struct stream_token idmp;
     bool has_token, makes_token;
     uint64_t token[2]; /* the made one */
 };
 
 /* IDMP producer-id idempotent-id, or IDMPAUTO producer-id at argument *i, which is then the last of
  * that. */
-static bool parse_once(const struct cmd_args *a, uint32_t *i, struct add *add, struct reply *out)
+static bool parse_idmp(const struct cmd_args *a, uint32_t *i, struct add *add, struct reply *out)
 {
     const char *error = NULL;
     bool makes = bytes_equal_nocase(a->v[*i], "idmpauto");
@@ -148,12 +148,12 @@ static bool parse_once(const struct cmd_args *a, uint32_t *i, struct add *add, s
     } else {
         add->has_token = true;
         add->makes_token = makes;
-        add->once.producer = a->v[++*i];
-        if (!makes) add->once.token = a->v[++*i];
-        if (!add->once.producer.size)
+        add->idmp.producer = a->v[++*i];
+        if (!makes) add->idmp.token = a->v[++*i];
+        if (!add->idmp.producer.size)
             error = makes ? "ERR IDMPAUTO requires a non-empty producer ID"
                           : "ERR IDMP requires a non-empty producer ID";
-        else if (!makes && !add->once.token.size)
+        else if (!makes && !add->idmp.token.size)
             error = "ERR IDMP requires a non-empty idempotent ID";
     }
     if (error) reply_error(out, error);
@@ -171,7 +171,7 @@ static void make_token(const struct cmd_args *a, struct add *add)
         for (unsigned n = 0; n < 2; n++) add->token[n] += hash64(buf_bytes(&pair), n);
     }
     buf_deinit(&pair);
-    add->once.token = bytes_of(add->token, sizeof add->token);
+    add->idmp.token = bytes_of(add->token, sizeof add->token);
 }
 
 static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *out)
@@ -185,11 +185,11 @@ static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *o
         if (!parse_trim(a, &i, &add->trim, &known, out)) return false;
         if (known) continue;
         if (bytes_equal_nocase(a->v[i], "nomkstream")) {
-            add->there = true;
+            add->must_exist = true;
             continue;
         }
         if (bytes_equal_nocase(a->v[i], "idmp") || bytes_equal_nocase(a->v[i], "idmpauto")) {
-            if (!parse_once(a, &i, add, out)) return false;
+            if (!parse_idmp(a, &i, add, out)) return false;
             continue;
         }
         if (!stream_id_parse_any(a->v[i], &add->id, &add->any_seq, out)) return false;
@@ -214,7 +214,7 @@ static bool parse_add(const struct cmd_args *a, struct add *add, struct reply *o
 static bool choose_id(const struct stream *s, struct add *add, int64_t now_ms, struct reply *out)
 {
     struct stream_id next = s->last;
-    if (!stream_id_up(&next)) {
+    if (!stream_id_increment(&next)) {
         reply_error(out, "ERR The stream has exhausted the last possible ID, unable to add more "
                          "items");
         return false;
@@ -241,14 +241,14 @@ static void cmd_xadd(struct view *v, const struct cmd_args *a, struct reply *out
     struct buf fields = {0};
     if (!parse_add(a, &add, out) || !stream_get(v, a->v[1], &s, out)) return;
     if (add.makes_token) make_token(a, &add);
-    if (add.there && !s.there) {
+    if (add.must_exist && !s.exists) {
         reply_nil(out);
-    } else if (add.has_token && stream_once_find(&s, &add.once, &add.id)) {
+    } else if (add.has_token && stream_idmp_find(&s, &add.idmp, &add.id)) {
         stream_reply_id(add.id, out);
     } else if (choose_id(&s, &add, v->now_ms, out)) {
         for (uint32_t i = add.fields; i < a->count; i++) buf_blob(&fields, a->v[i]);
         stream_append(&s, add.id, buf_bytes(&fields));
-        if (add.has_token) stream_once_put(&s, &add.once);
+        if (add.has_token) stream_idmp_put(&s, &add.idmp);
         (void)trim(&s, &add.trim);
         stream_reply_id(add.id, out);
         buf_deinit(&fields);
@@ -267,13 +267,13 @@ static void cmd_xlen(struct view *v, const struct cmd_args *a, struct reply *out
 }
 
 /* key start end [COUNT count]; with `back`, end comes first. */
-static void range(struct view *v, const struct cmd_args *a, bool back, struct reply *out)
+static void range(struct view *v, const struct cmd_args *a, bool reverse, struct reply *out)
 {
     struct stream s;
     struct stream_id from, to;
     int64_t count = INT64_MAX;
-    if (!stream_id_parse_start(a->v[back ? 3 : 2], &from, out) ||
-        !stream_id_parse_end(a->v[back ? 2 : 3], &to, out))
+    if (!stream_id_parse_start(a->v[reverse ? 3 : 2], &from, out) ||
+        !stream_id_parse_end(a->v[reverse ? 2 : 3], &to, out))
         return;
     for (uint32_t i = 4; i < a->count; i += 2) {
         if (i + 1 == a->count || !bytes_equal_nocase(a->v[i], "count"))
@@ -281,16 +281,16 @@ static void range(struct view *v, const struct cmd_args *a, bool back, struct re
         if (!bytes_to_i64(a->v[i + 1], &count)) return reply_error(out, ERR_NOT_INTEGER);
     }
     if (!stream_get(v, a->v[1], &s, out)) return;
-    if (s.there && count <= 0) {
+    if (s.exists && count <= 0) {
         reply_nil_array(out);
     } else {
         struct stream_span span = stream_between(&s, from, to);
-        uint64_t most = (uint64_t)count;
-        if (span.count > most) {
-            if (back) span.rank += span.count - most;
-            span.count = most;
+        uint64_t max = (uint64_t)count;
+        if (span.count > max) {
+            if (reverse) span.rank += span.count - max;
+            span.count = max;
         }
-        stream_reply_span(&s, span, back, out);
+        stream_reply_span(&s, span, reverse, out);
     }
     stream_end(&s);
 }
@@ -314,27 +314,27 @@ static void cmd_xdel(struct view *v, const struct cmd_args *a, struct reply *out
     struct stream_id id;
     int64_t removed = 0;
     if (!stream_get(v, a->v[1], &s, out)) return;
-    bool sound = true;
-    for (uint32_t i = 2; i < a->count && s.there && sound; i++)
-        sound = stream_id_parse(a->v[i], 0, &id, out);
-    for (uint32_t i = 2; i < a->count && s.there && sound; i++) {
+    bool valid = true;
+    for (uint32_t i = 2; i < a->count && s.exists && valid; i++)
+        valid = stream_id_parse(a->v[i], 0, &id, out);
+    for (uint32_t i = 2; i < a->count && s.exists && valid; i++) {
         (void)stream_id_parse(a->v[i], 0, &id, NULL);
         removed += stream_erase(&s, id, STREAM_KEEPREF) == 1;
     }
-    if (sound) reply_i64(out, removed);
+    if (valid) reply_i64(out, removed);
     stream_end(&s);
 }
 
 /* ---- setting what it knows of itself ---- */
 
-struct known {
-    struct stream_id last, erased;
+struct setid_args {
+    struct stream_id last, max_deleted;
     int64_t added; /* -1: as it is */
 };
 
-static bool parse_known(const struct cmd_args *a, struct known *k, struct reply *out)
+static bool parse_setid(const struct cmd_args *a, struct setid_args *k, struct reply *out)
 {
-    *k = (struct known){.added = -1};
+    *k = (struct setid_args){.added = -1};
     if (!stream_id_parse(a->v[2], 0, &k->last, out)) return false;
     for (uint32_t i = 3; i < a->count; i += 2) {
         bool more = i + 1 < a->count;
@@ -343,8 +343,8 @@ static bool parse_known(const struct cmd_args *a, struct known *k, struct reply 
                 return reply_error(out, ERR_NOT_INTEGER), false;
             if (k->added < 0) return reply_error(out, "ERR entries_added must be positive"), false;
         } else if (more && bytes_equal_nocase(a->v[i], "maxdeletedid")) {
-            if (!stream_id_parse(a->v[i + 1], 0, &k->erased, out)) return false;
-            if (stream_id_compare(k->last, k->erased) >= 0) continue;
+            if (!stream_id_parse(a->v[i + 1], 0, &k->max_deleted, out)) return false;
+            if (stream_id_compare(k->last, k->max_deleted) >= 0) continue;
             reply_error(out, "ERR The ID specified in XSETID is smaller than the provided "
                              "max_deleted_entry_id");
             return false;
@@ -355,11 +355,11 @@ static bool parse_known(const struct cmd_args *a, struct known *k, struct reply 
     return true;
 }
 
-static bool check_known(struct stream *s, const struct known *k, struct reply *out)
+static bool check_setid(struct stream *s, const struct setid_args *k, struct reply *out)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     uint64_t length = stream_length(s);
-    if (!s->there)
+    if (!s->exists)
         reply_error(out, ERR_NO_KEY);
     else if (length && (!stream_entry_at(s, length - 1, &p) ||
                         stream_id_compare(k->last, stream_entry_id(&p)) < 0))
@@ -377,26 +377,26 @@ static bool check_known(struct stream *s, const struct known *k, struct reply *o
 static void cmd_xsetid(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
-    struct known k;
-    if (!parse_known(a, &k, out) || !stream_get(v, a->v[1], &s, out)) return;
-    if (check_known(&s, &k, out)) {
+    struct setid_args k;
+    if (!parse_setid(a, &k, out) || !stream_get(v, a->v[1], &s, out)) return;
+    if (check_setid(&s, &k, out)) {
         s.last = k.last;
         if (k.added >= 0) s.added = (uint64_t)k.added;
-        if (!stream_id_is_zero(k.erased)) s.erased = k.erased;
+        if (!stream_id_is_zero(k.max_deleted)) s.max_deleted = k.max_deleted;
         reply_ok(out);
     }
     stream_end(&s);
 }
 
 /* A number between 1 and `most` behind an option. */
-static bool parse_setting(struct bytes text, const char *name, uint64_t most, uint64_t *n,
+static bool parse_setting(struct bytes text, const char *name, uint64_t max, uint64_t *n,
                           struct reply *out)
 {
     int64_t value;
     if (!bytes_to_i64(text, &value)) return reply_error(out, ERR_NOT_INTEGER), false;
     *n = (uint64_t)value;
-    if (value >= 1 && *n <= most) return true;
-    reply_errorf(out, "ERR %s must be between 1 and %u", name, (unsigned)most);
+    if (value >= 1 && *n <= max) return true;
+    reply_errorf(out, "ERR %s must be between 1 and %u", name, (unsigned)max);
     return false;
 }
 
@@ -405,26 +405,26 @@ static bool parse_setting(struct bytes text, const char *name, uint64_t most, ui
 static void cmd_xcfgset(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct stream s;
-    uint64_t seconds = 0, most = 0;
+    uint64_t seconds = 0, max = 0;
     for (uint32_t i = 2; i < a->count; i += 2) {
         bool more = i + 1 < a->count;
         if (more && bytes_equal_nocase(a->v[i], "idmp-duration")) {
             if (!parse_setting(a->v[i + 1], "IDMP-DURATION", 86400, &seconds, out)) return;
         } else if (more && bytes_equal_nocase(a->v[i], "idmp-maxsize")) {
-            if (!parse_setting(a->v[i + 1], "IDMP-MAXSIZE", 10000, &most, out)) return;
+            if (!parse_setting(a->v[i + 1], "IDMP-MAXSIZE", 10000, &max, out)) return;
         } else {
             return reply_error(out, ERR_SYNTAX);
         }
     }
     if (!stream_get(v, a->v[1], &s, out)) return;
-    if (!s.there) {
+    if (!s.exists) {
         reply_error(out, ERR_NO_KEY);
     } else {
-        if (!seconds) seconds = s.once_s;
-        if (!most) most = s.once_most;
-        if (seconds != s.once_s || most != s.once_most) stream_once_clear(&s);
-        s.once_s = seconds;
-        s.once_most = most;
+        if (!seconds) seconds = s.idmp_duration_s;
+        if (!max) max = s.idmp_max_size;
+        if (seconds != s.idmp_duration_s || max != s.idmp_max_size) stream_idmp_clear(&s);
+        s.idmp_duration_s = seconds;
+        s.idmp_max_size = max;
         reply_ok(out);
     }
     stream_end(&s);

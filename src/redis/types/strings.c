@@ -17,7 +17,7 @@ static bool reply_string(struct view *v, struct reply *out, const struct object 
     if (o->type == OBJECT_NONE)
         reply_nil(out);
     else
-        content_reply(v, o, 0, content_size(o), out);
+        string_value_reply(v, o, 0, string_value_size(o), out);
     return !v->missed;
 }
 
@@ -37,7 +37,7 @@ static void strings_set(struct view *v, const struct cmd_args *a, struct reply *
         return;
     }
     bool set;
-    if (!set_options_hold(v, &o, &opt, &set)) return;
+    if (!set_options_check(v, &o, &opt, &set)) return;
     if (opt.given & SET_GET) {
         if (!reply_string(v, out, &o)) return;
     } else if (set) {
@@ -46,14 +46,14 @@ static void strings_set(struct view *v, const struct cmd_args *a, struct reply *
         reply_nil(out);
     }
     if (opt.given & SET_KEEPTTL) expire_ms = o.expire_ms;
-    if (set) content_put(v, &o, a->v[2], expire_ms);
+    if (set) string_value_put(v, &o, a->v[2], expire_ms);
 }
 
 static void strings_setnx(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
-    if (o.type == OBJECT_NONE) content_put(v, &o, a->v[2], -1);
+    if (o.type == OBJECT_NONE) string_value_put(v, &o, a->v[2], -1);
     reply_i64(out, o.type == OBJECT_NONE);
 }
 
@@ -65,7 +65,7 @@ static void set_with_expiry(struct view *v, const struct cmd_args *a, struct rep
     int64_t expire_ms;
     if (!set_options_expiry(v, &opt, command, &expire_ms, out)) return;
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
-    content_put(v, &o, a->v[3], expire_ms);
+    string_value_put(v, &o, a->v[3], expire_ms);
     reply_ok(out);
 }
 
@@ -117,7 +117,7 @@ static void strings_getset(struct view *v, const struct cmd_args *a, struct repl
 {
     struct object o;
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
-    if (reply_string(v, out, &o)) content_put(v, &o, a->v[2], -1);
+    if (reply_string(v, out, &o)) string_value_put(v, &o, a->v[2], -1);
 }
 
 /* Deletes if the condition holds (an absent key: never). */
@@ -133,7 +133,7 @@ static void strings_delex(struct view *v, const struct cmd_args *a, struct reply
         return;
     }
     bool deletes;
-    if (!set_options_hold(v, &o, &opt, &deletes)) return;
+    if (!set_options_check(v, &o, &opt, &deletes)) return;
     deletes &= o.type != OBJECT_NONE;
     if (deletes) object_delete(v, &o);
     reply_i64(out, deletes);
@@ -144,7 +144,7 @@ static void strings_delifeq(struct view *v, const struct cmd_args *a, struct rep
     struct object o;
     bool equal = false;
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
-    if (o.type != OBJECT_NONE && !content_equals(v, &o, a->v[2], &equal)) return;
+    if (o.type != OBJECT_NONE && !string_value_equals(v, &o, a->v[2], &equal)) return;
     if (equal) object_delete(v, &o);
     reply_i64(out, equal);
 }
@@ -159,7 +159,7 @@ static void strings_digest(struct view *v, const struct cmd_args *a, struct repl
         reply_nil(out);
         return;
     }
-    if (!content_digest(v, &o, &digest)) return;
+    if (!string_value_digest(v, &o, &digest)) return;
     (void)snprintf(text, sizeof text, "%016llx", (unsigned long long)digest);
     reply_bulk_str(out, text);
 }
@@ -185,7 +185,7 @@ static bool set_pairs(struct view *v, const struct cmd_args *a)
     for (uint32_t i = 1; i + 1 < a->count; i += 2) {
         struct object o;
         if (object_get(v, a->v[i], &o) == OBJECT_MISSED) return false;
-        content_put(v, &o, a->v[i + 1], -1);
+        string_value_put(v, &o, a->v[i + 1], -1);
     }
     return true;
 }
@@ -218,13 +218,13 @@ static void strings_msetnx(struct view *v, const struct cmd_args *a, struct repl
 /* False: one that is there, or one that is not, forbids it; or the view missed. */
 static bool pairs_allow(struct view *v, const struct cmd_args *pairs, const struct set_options *opt)
 {
-    bool hold = true;
-    for (uint32_t i = 0; hold && i < pairs->count; i += 2) {
+    bool satisfied = true;
+    for (uint32_t i = 0; satisfied && i < pairs->count; i += 2) {
         struct object o;
-        if (object_get(v, pairs->v[i], &o) == OBJECT_MISSED || !set_options_hold(v, &o, opt, &hold))
+        if (object_get(v, pairs->v[i], &o) == OBJECT_MISSED || !set_options_check(v, &o, opt, &satisfied))
             return false;
     }
-    return hold;
+    return satisfied;
 }
 
 static void strings_msetex(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -250,7 +250,7 @@ static void strings_msetex(struct view *v, const struct cmd_args *a, struct repl
     for (uint32_t i = 0; set && i < pairs.count; i += 2) {
         struct object o;
         if (object_get(v, pairs.v[i], &o) == OBJECT_MISSED) return;
-        content_put(v, &o, pairs.v[i + 1], opt.given & SET_KEEPTTL ? o.expire_ms : expire_ms);
+        string_value_put(v, &o, pairs.v[i + 1], opt.given & SET_KEEPTTL ? o.expire_ms : expire_ms);
     }
     reply_i64(out, set);
 }
@@ -261,24 +261,24 @@ static void strings_strlen(struct view *v, const struct cmd_args *a, struct repl
 {
     struct object o;
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
-    reply_i64(out, (int64_t)content_size(&o));
+    reply_i64(out, (int64_t)string_value_size(&o));
 }
 
-static void write_piece(struct view *v, const struct object *o, size_t offset, struct bytes piece,
+static void write_range(struct view *v, const struct object *o, size_t offset, struct bytes bytes,
                         struct reply *out)
 {
-    size_t had = content_size(o), end = offset + piece.size;
+    size_t old_size = string_value_size(o), end = offset + bytes.size;
     if (end > COMMAND_VALUE_MAX)
         reply_error(out, ERR_TOO_LARGE);
-    else if (content_write(v, o, offset, piece))
-        reply_i64(out, (int64_t)(end > had ? end : had));
+    else if (string_value_write(v, o, offset, bytes))
+        reply_i64(out, (int64_t)(end > old_size ? end : old_size));
 }
 
 static void strings_append(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct object o;
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
-    write_piece(v, &o, content_size(&o), a->v[2], out);
+    write_range(v, &o, string_value_size(&o), a->v[2], out);
 }
 
 static void strings_setrange(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -296,11 +296,11 @@ static void strings_setrange(struct view *v, const struct cmd_args *a, struct re
     }
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
     if (a->v[3].size == 0)
-        reply_i64(out, (int64_t)content_size(&o));
+        reply_i64(out, (int64_t)string_value_size(&o));
     else if (offset > COMMAND_VALUE_MAX)
         reply_error(out, ERR_TOO_LARGE);
     else
-        write_piece(v, &o, (size_t)offset, a->v[3], out);
+        write_range(v, &o, (size_t)offset, a->v[3], out);
 }
 
 /* Also SUBSTR. Negative places count from the end; what lies outside is cut off. */
@@ -314,7 +314,7 @@ static void strings_getrange(struct view *v, const struct cmd_args *a, struct re
         return;
     }
     if (object_get_typed(v, a->v[1], OBJECT_STRING, &o, out) == OBJECT_MISSED) return;
-    int64_t size = (int64_t)content_size(&o);
+    int64_t size = (int64_t)string_value_size(&o);
     bool crossed = start < 0 && end < 0 && start > end;
     if (start < 0) start = start + size < 0 ? 0 : start + size;
     if (end < 0) end = end + size < 0 ? 0 : end + size;
@@ -322,7 +322,7 @@ static void strings_getrange(struct view *v, const struct cmd_args *a, struct re
     if (crossed || start > end)
         reply_bulk(out, (struct bytes){0});
     else
-        content_reply(v, &o, (size_t)start, (size_t)(end - start + 1), out);
+        string_value_reply(v, &o, (size_t)start, (size_t)(end - start + 1), out);
 }
 
 /* ---- counters ---- */
@@ -403,7 +403,7 @@ static void strings_incrbyfloat(struct view *v, const struct cmd_args *a, struct
 
 #define STRINGS(name, arity, flags, first, last, step, fn, since, complexity, summary, ...)        \
     {                                                                                              \
-        name, NULL, arity, flags, first, last, step, CMD_SPREAD_NONE, fn, "string", since,         \
+        name, NULL, arity, flags, first, last, step, CMD_FANOUT_NONE, fn, "string", since,         \
             complexity, summary, __VA_ARGS__                                                       \
     }
 #define WRITES_FAST (CMD_WRITE | CMD_DENYOOM | CMD_FAST)

@@ -14,12 +14,12 @@ struct bound {
     uint64_t
         order; /* BY_SCORE: of the score. BY_LEX: 0 for "-", 1 for "+", else 0 and the member */
     struct bytes member;
-    bool open; /* does not count itself */
+    bool exclusive; /* does not count itself */
 };
 
 struct range {
     enum by by;
-    bool back, scores, limited;
+    bool reverse, scores, limited;
     int64_t offset, limit; /* limit < 0: all */
     struct args_range ranks;
     struct bound low, high;
@@ -31,11 +31,11 @@ struct range {
 static bool parse_score_bound(struct bytes text, struct bound *b)
 {
     char copy[512], *end;
-    *b = (struct bound){.open = text.size && text.data[0] == '('};
+    *b = (struct bound){.exclusive = text.size && text.data[0] == '('};
     if (text.size >= sizeof copy) return false;
     memcpy(copy, text.size ? text.data : (const uint8_t *)"", text.size);
     copy[text.size] = 0;
-    double score = strtod(copy + b->open, &end);
+    double score = strtod(copy + b->exclusive, &end);
     if (*end || isnan(score)) return false;
     b->order = zset_order(score);
     return true;
@@ -49,7 +49,7 @@ static bool parse_lex_bound(struct bytes text, struct bound *b)
         return true;
     }
     if (!text.size || (text.data[0] != '(' && text.data[0] != '[')) return false;
-    b->open = text.data[0] == '(';
+    b->exclusive = text.data[0] == '(';
     b->member = bytes_of(text.data + 1, text.size - 1);
     return true;
 }
@@ -57,7 +57,7 @@ static bool parse_lex_bound(struct bytes text, struct bound *b)
 /* Two arguments: least and most, or the other way round if it goes back. */
 static bool parse_ends(const struct bytes ends[2], struct range *r, struct reply *out)
 {
-    bool swapped = r->back && r->by != BY_RANK;
+    bool swapped = r->reverse && r->by != BY_RANK;
     struct bytes low = ends[swapped], high = ends[!swapped];
     if (r->by == BY_RANK) return args_parse_range(ends, &r->ranks, out);
     if (r->by == BY_SCORE && parse_score_bound(low, &r->low) && parse_score_bound(high, &r->high))
@@ -83,8 +83,8 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool 
             if (!bytes_to_i64(a->v[i + 1], &r->offset) || !bytes_to_i64(a->v[i + 2], &r->limit))
                 return reply_error(out, ERR_NOT_INTEGER), false;
             i += 2;
-        } else if (any && !r->back && bytes_equal_nocase(word, "rev")) {
-            r->back = true;
+        } else if (any && !r->reverse && bytes_equal_nocase(word, "rev")) {
+            r->reverse = true;
         } else if (r->by == BY_ANY && bytes_equal_nocase(word, "byscore")) {
             r->by = BY_SCORE;
         } else if (r->by == BY_ANY && bytes_equal_nocase(word, "bylex")) {
@@ -108,32 +108,32 @@ static bool parse_options(const struct cmd_args *a, uint32_t at, bool any, bool 
 /* ---- finding ---- */
 
 /* How many entries stand below a bound. `behind`: below what follows it. */
-static uint64_t rank_of(struct elements *e, uint64_t order, struct bytes member, bool behind)
+static uint64_t rank_of(struct counted_map *e, uint64_t order, struct bytes member, bool after)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct buf key = {0};
-    be64_put(buf_reserve(&key, COLLECTION_ORDER), order + (behind && !member.data));
-    key.size = COLLECTION_ORDER;
+    be64_put(buf_reserve(&key, COLLECTION_PREFIX_SIZE), order + (after && !member.data));
+    key.size = COLLECTION_PREFIX_SIZE;
     buf_append_bytes(&key, member);
-    if (behind && member.data) buf_u8(&key, 0); /* the next one, as bytes go */
-    (void)elements_from(e, buf_bytes(&key), &p);
+    if (after && member.data) buf_u8(&key, 0); /* the next one, as bytes go */
+    (void)counted_map_seek(e, buf_bytes(&key), &p);
     buf_deinit(&key);
     return p.rank;
 }
 
-static uint64_t rank_of_bound(struct elements *e, const struct range *r, const struct bound *b,
-                              bool behind)
+static uint64_t rank_of_bound(struct counted_map *e, const struct range *r, const struct bound *b,
+                              bool after)
 {
-    struct elements_place p;
-    if (r->by == BY_SCORE) return rank_of(e, b->order, (struct bytes){0}, behind);
+    struct counted_map_cursor p;
+    if (r->by == BY_SCORE) return rank_of(e, b->order, (struct bytes){0}, after);
     if (!b->member.data) return b->order ? e->count : 0;
-    if (!elements_at(e, 0, &p)) return 0;
+    if (!counted_map_at(e, 0, &p)) return 0;
     uint64_t order = zset_order(zset_at(&p).score), low = 0, high = e->count;
-    if (!elements_at(e, high - 1, &p)) return 0;
-    if (order == zset_order(zset_at(&p).score)) return rank_of(e, order, b->member, behind);
+    if (!counted_map_at(e, high - 1, &p)) return 0;
+    if (order == zset_order(zset_at(&p).score)) return rank_of(e, order, b->member, after);
     /* Scores differ. Redis promises nothing then, but is right where members rise with them. */
-    while (low < high && elements_at(e, (low + high) / 2, &p)) {
-        if (bytes_compare(zset_at(&p).member, b->member) < (int)behind)
+    while (low < high && counted_map_at(e, (low + high) / 2, &p)) {
+        if (bytes_compare(zset_at(&p).member, b->member) < (int)after)
             low = (low + high) / 2 + 1;
         else
             high = (low + high) / 2;
@@ -145,45 +145,45 @@ struct span {
     uint64_t from, count;
 };
 
-static struct span find_ranks(struct elements *e, struct range *r)
+static struct span find_ranks(struct counted_map *e, struct range *r)
 {
-    args_cut_range(&r->ranks, e->count);
+    args_clamp_range(&r->ranks, e->count);
     uint64_t from = r->ranks.from, count = r->ranks.count;
-    return (struct span){r->back && count ? e->count - from - count : from, count};
+    return (struct span){r->reverse && count ? e->count - from - count : from, count};
 }
 
-static struct span find(struct elements *e, struct range *r)
+static struct span find(struct counted_map *e, struct range *r)
 {
     if (!e->count) return (struct span){0};
     if (r->by == BY_RANK) return find_ranks(e, r);
-    uint64_t from = rank_of_bound(e, r, &r->low, r->low.open);
-    uint64_t end = rank_of_bound(e, r, &r->high, !r->high.open);
+    uint64_t from = rank_of_bound(e, r, &r->low, r->low.exclusive);
+    uint64_t end = rank_of_bound(e, r, &r->high, !r->high.exclusive);
     uint64_t count = end > from ? end - from : 0;
     uint64_t skip = r->offset < 0 || (uint64_t)r->offset > count ? count : (uint64_t)r->offset;
-    uint64_t most = r->limit < 0 ? count : (uint64_t)r->limit;
-    uint64_t taken = count - skip < most ? count - skip : most;
-    return (struct span){r->back ? end - skip - taken : from + skip, taken};
+    uint64_t max = r->limit < 0 ? count : (uint64_t)r->limit;
+    uint64_t taken = count - skip < max ? count - skip : max;
+    return (struct span){r->reverse ? end - skip - taken : from + skip, taken};
 }
 
 /* ---- commands ---- */
 
 /* key <least> <most> [options] */
-static void range(struct view *v, const struct cmd_args *a, enum by by, bool back,
+static void range(struct view *v, const struct cmd_args *a, enum by by, bool reverse,
                   struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
-    struct range r = {.by = by, .back = back};
+    struct counted_map_cursor p;
+    struct range r = {.by = by, .reverse = reverse};
     if (!parse_options(a, 4, by == BY_ANY, false, &r, out) || !parse_ends(a->v + 2, &r, out) ||
         !zset_get(v, a->v[1], &c, out))
         return;
-    struct elements *e = &c.map[0];
+    struct counted_map *e = &c.map[0];
     struct span s = find(e, &r);
-    zset_expect(&c, s.count);
+    zset_prefetch_hint(&c, s.count);
     zset_reply_head(out, s.count, r.scores);
-    bool more = s.count && elements_at(e, r.back ? s.from + s.count - 1 : s.from, &p);
+    bool more = s.count && counted_map_at(e, r.reverse ? s.from + s.count - 1 : s.from, &p);
     for (uint64_t n = s.count; more;
-         more = r.back ? elements_previous(e, &p) : elements_next(e, &p)) {
+         more = r.reverse ? counted_map_prev(e, &p) : counted_map_next(e, &p)) {
         struct zset_entry x = zset_at(&p);
         zset_reply(out, &x, r.scores);
         if (--n == 0) break;
@@ -226,18 +226,18 @@ static void cmd_zrangestore(struct view *v, const struct cmd_args *a, struct rep
 {
     struct object to;
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     struct range r = {.by = BY_ANY};
     size_t n = 0;
     if (!parse_options(a, 5, true, true, &r, out) || !parse_ends(a->v + 3, &r, out) ||
         object_get(v, a->v[1], &to) == OBJECT_MISSED || !zset_get(v, a->v[2], &c, out))
         return;
     struct span s = find(&c.map[0], &r);
-    zset_expect(&c, s.count);
+    zset_prefetch_hint(&c, s.count);
     if (!view_allocates(v, s.count * sizeof(struct zset_entry))) return collection_end(&c);
     struct zset_entry *entries = mem_alloc((s.count + 1) * sizeof *entries);
-    bool more = s.count && elements_at(&c.map[0], s.from, &p);
-    for (; more && n < s.count; more = elements_next(&c.map[0], &p)) entries[n++] = zset_at(&p);
+    bool more = s.count && counted_map_at(&c.map[0], s.from, &p);
+    for (; more && n < s.count; more = counted_map_next(&c.map[0], &p)) entries[n++] = zset_at(&p);
     if (zset_store(v, &to, entries, n)) reply_i64(out, (int64_t)n);
     mem_free(entries);
     collection_end(&c);
@@ -293,7 +293,7 @@ static void cmd_zremrangebylex(struct view *v, const struct cmd_args *a, struct 
 
 #define KEY   .first = 1, .last = 1, .step = 1, .group = "sorted-set"
 #define FOUND "O(log N + M) where M is the number of members returned"
-#define GONE  "O(M*log N) where M is the number of members removed"
+#define REMOVED  "O(M*log N) where M is the number of members removed"
 
 const struct command zranges_commands[] = {
     {"zcount", NULL, 4, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zcount, .since = "2.0.0",
@@ -319,14 +319,14 @@ const struct command zranges_commands[] = {
      .summary = "Stores what ZRANGE returns in another key",
      .syntax = "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]"},
     {"zremrangebylex", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebylex, .since = "2.8.9",
-     .complexity = GONE,
+     .complexity = REMOVED,
      .summary = "Removes the members in a range of names, where all scores are equal",
      .syntax = "key min max"},
     {"zremrangebyrank", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebyrank, .since = "2.0.0",
-     .complexity = GONE, .summary = "Removes the members in a range of ranks",
+     .complexity = REMOVED, .summary = "Removes the members in a range of ranks",
      .syntax = "key start stop"},
     {"zremrangebyscore", NULL, 4, CMD_WRITE, KEY, .fn = cmd_zremrangebyscore, .since = "1.2.0",
-     .complexity = GONE, .summary = "Removes the members with scores in a range",
+     .complexity = REMOVED, .summary = "Removes the members with scores in a range",
      .syntax = "key min max"},
     {"zrevrange", NULL, -4, CMD_READONLY, KEY, .fn = cmd_zrevrange, .since = "1.2.0",
      .complexity = FOUND, .summary = "ZRANGE by ranks, from the highest score down",

@@ -107,7 +107,7 @@ static bool open_sources(struct view *v, const struct bytes *keys, struct merge 
         if (o.type == OBJECT_NONE)
             collection_new(v, &o, OBJECT_ZSET, &s->c);
         else
-            collection_of(v, &o, &s->c);
+            collection_open(v, &o, &s->c);
         s->weight = 1;
         m->order[i] = s;
     }
@@ -136,18 +136,18 @@ static int by_size(const void *a, const void *b)
     return x < y ? -1 : 1; /* as named */
 }
 
-static double weighed(const struct source *s, double score)
+static double apply_weight(const struct source *s, double score)
 {
     double product = s->weight * score;
     return isnan(product) ? 0 : product;
 }
 
-static struct zset_entry entry_of(const struct source *s, const struct elements_place *p)
+static struct zset_entry entry_of(const struct source *s, const struct counted_map_cursor *p)
 {
     if (s->c.o.type == OBJECT_SET)
-        return (struct zset_entry){weighed(s, 1), collection_member(p->key)};
+        return (struct zset_entry){apply_weight(s, 1), collection_member(p->key)};
     struct zset_entry x = zset_at(p);
-    x.score = weighed(s, x.score);
+    x.score = apply_weight(s, x.score);
     return x;
 }
 
@@ -181,48 +181,48 @@ static void add(struct merge *m, struct zset_entry x)
 /* Those of the first source that all others have, or none has. */
 static void filter(struct view *v, struct merge *m)
 {
-    struct elements *first = &m->order[0]->c.map[0];
-    struct elements_place p;
+    struct counted_map *first = &m->order[0]->c.map[0];
+    struct counted_map_cursor p;
     double score;
-    bool more = first->count && elements_at(first, 0, &p);
-    for (; more && m->count < m->limit; more = elements_next(first, &p)) {
+    bool more = first->count && counted_map_at(first, 0, &p);
+    for (; more && m->count < m->limit; more = counted_map_next(first, &p)) {
         struct zset_entry x = entry_of(m->order[0], &p);
         bool stays = true;
         for (uint32_t i = 1; stays && i < m->source_count; i++) {
-            bool there = find(m->order[i], x.member, &score);
-            stays = there == (m->op == INTER);
-            if (there && stays) x.score = aggregated(m->aggregate, x.score, score);
+            bool exists = find(m->order[i], x.member, &score);
+            stays = exists == (m->op == INTER);
+            if (exists && stays) x.score = aggregated(m->aggregate, x.score, score);
         }
         if (stays && view_allocates(v, sizeof x)) add(m, x);
     }
 }
 
-struct named {
+struct union_entry {
     struct zset_entry x;
-    size_t turn;
+    size_t sequence;
 };
 
-#define UNION_BYTES (sizeof(struct zset_entry) + sizeof(struct named)) /* for each member */
+#define UNION_BYTES (sizeof(struct zset_entry) + sizeof(struct union_entry)) /* for each member */
 
 static int by_member(const void *a, const void *b)
 {
-    const struct named *x = a, *y = b;
+    const struct union_entry *x = a, *y = b;
     int order = bytes_compare(x->x.member, y->x.member);
-    return order ? order : x->turn < y->turn ? -1 : 1;
+    return order ? order : x->sequence < y->sequence ? -1 : 1;
 }
 
 /* All members of all sources, each once. */
-static void unite(struct merge *m)
+static void merge_union(struct merge *m)
 {
-    struct elements_place p;
+    struct counted_map_cursor p;
     for (uint32_t i = 0; i < m->source_count; i++) {
-        struct elements *e = &m->order[i]->c.map[0];
-        bool more = e->count && elements_at(e, 0, &p);
-        for (; more; more = elements_next(e, &p)) add(m, entry_of(m->order[i], &p));
+        struct counted_map *e = &m->order[i]->c.map[0];
+        bool more = e->count && counted_map_at(e, 0, &p);
+        for (; more; more = counted_map_next(e, &p)) add(m, entry_of(m->order[i], &p));
     }
     size_t all = m->count;
-    struct named *items = mem_alloc((all + 1) * sizeof *items);
-    for (size_t i = 0; i < all; i++) items[i] = (struct named){m->entries[i], i};
+    struct union_entry *items = mem_alloc((all + 1) * sizeof *items);
+    for (size_t i = 0; i < all; i++) items[i] = (struct union_entry){m->entries[i], i};
     qsort(items, all, sizeof *items, by_member);
     m->count = 0;
     for (size_t i = 0; i < all; i++) {
@@ -246,21 +246,21 @@ static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const c
     if (!m->limit) m->limit = UINT64_MAX;
     if (m->op != DIFF) qsort(m->order, m->source_count, sizeof *m->order, by_size);
     uint64_t walked = m->op == UNION ? UINT64_MAX : size_of(m->order[0]);
-    uint64_t met = 0;
+    uint64_t visited = 0;
     for (uint32_t i = 0; i < m->source_count; i++) {
-        zset_expect(&m->sources[i].c, walked);
-        met += size_of(m->order[i]) < walked ? size_of(m->order[i]) : walked;
+        zset_prefetch_hint(&m->sources[i].c, walked);
+        visited += size_of(m->order[i]) < walked ? size_of(m->order[i]) : walked;
     }
-    if (!view_sorts(v, m->limit < met ? m->limit : met)) return false;
-    if (m->op == UNION && !view_allocates(v, met * UNION_BYTES)) return false;
-    m->op == UNION ? unite(m) : filter(v, m);
+    if (!view_sorts(v, m->limit < visited ? m->limit : visited)) return false;
+    if (m->op == UNION && !view_allocates(v, visited * UNION_BYTES)) return false;
+    m->op == UNION ? merge_union(m) : filter(v, m);
     if (m->count) qsort(m->entries, m->count, sizeof *m->entries, zset_compare);
     return !v->missed;
 }
 
 /* ---- commands ---- */
 
-static void answer(struct view *v, const struct cmd_args *a, enum op op, const char *name,
+static void merge_and_reply(struct view *v, const struct cmd_args *a, enum op op, const char *name,
                    struct reply *out)
 {
     struct merge m = {.op = op};
@@ -273,17 +273,17 @@ static void answer(struct view *v, const struct cmd_args *a, enum op op, const c
 
 static void cmd_zunion(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    answer(v, a, UNION, "zunion", out);
+    merge_and_reply(v, a, UNION, "zunion", out);
 }
 
 static void cmd_zinter(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    answer(v, a, INTER, "zinter", out);
+    merge_and_reply(v, a, INTER, "zinter", out);
 }
 
 static void cmd_zdiff(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    answer(v, a, DIFF, "zdiff", out);
+    merge_and_reply(v, a, DIFF, "zdiff", out);
 }
 
 static void cmd_zintercard(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -326,32 +326,32 @@ static void cmd_zdiffstore(struct view *v, const struct cmd_args *a, struct repl
 #define KEYS CMD_READONLY | CMD_NUMKEYS, .first = 1, .last = 0, .step = 1, .group = "sorted-set"
 #define STORED                                                                                     \
     CMD_WRITE | CMD_DENYOOM | CMD_NUMKEYS, .first = 2, .last = 1, .step = 1, .group = "sorted-set"
-#define MERGED "O(N*log N) where N is the number of members of all sets"
-#define SIFTED "O(N*K*log N) where N is the size of the smallest of K sets"
-#define LESS   "O(N*K*log N) where N is the size of the first of K sets"
+#define UNION_COST "O(N*log N) where N is the number of members of all sets"
+#define INTER_COST "O(N*K*log N) where N is the size of the smallest of K sets"
+#define DIFF_COST   "O(N*K*log N) where N is the size of the first of K sets"
 
 const struct command zmerge_commands[] = {
-    {"zdiff", NULL, -3, KEYS, .fn = cmd_zdiff, .since = "6.2.0", .complexity = LESS,
+    {"zdiff", NULL, -3, KEYS, .fn = cmd_zdiff, .since = "6.2.0", .complexity = DIFF_COST,
      .summary = "Returns the members of the first set that no other one has",
      .syntax = "numkeys key [key ...] [WITHSCORES]"},
-    {"zdiffstore", NULL, -4, STORED, .fn = cmd_zdiffstore, .since = "6.2.0", .complexity = LESS,
+    {"zdiffstore", NULL, -4, STORED, .fn = cmd_zdiffstore, .since = "6.2.0", .complexity = DIFF_COST,
      .summary = "Stores what ZDIFF returns", .syntax = "destination numkeys key [key ...]"},
-    {"zinter", NULL, -3, KEYS, .fn = cmd_zinter, .since = "6.2.0", .complexity = SIFTED,
+    {"zinter", NULL, -3, KEYS, .fn = cmd_zinter, .since = "6.2.0", .complexity = INTER_COST,
      .summary = "Returns the members that all sets have",
      .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
                "[WITHSCORES]"},
-    {"zintercard", NULL, -3, KEYS, .fn = cmd_zintercard, .since = "7.0.0", .complexity = SIFTED,
+    {"zintercard", NULL, -3, KEYS, .fn = cmd_zintercard, .since = "7.0.0", .complexity = INTER_COST,
      .summary = "Counts the members that all sets have",
      .syntax = "numkeys key [key ...] [LIMIT limit]"},
-    {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0", .complexity = SIFTED,
+    {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0", .complexity = INTER_COST,
      .summary = "Stores what ZINTER returns",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
                "[AGGREGATE <SUM|MIN|MAX>]"},
-    {"zunion", NULL, -3, KEYS, .fn = cmd_zunion, .since = "6.2.0", .complexity = MERGED,
+    {"zunion", NULL, -3, KEYS, .fn = cmd_zunion, .since = "6.2.0", .complexity = UNION_COST,
      .summary = "Returns the members that any set has",
      .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
                "[WITHSCORES]"},
-    {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0", .complexity = MERGED,
+    {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0", .complexity = UNION_COST,
      .summary = "Stores what ZUNION returns",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
                "[AGGREGATE <SUM|MIN|MAX>]"},

@@ -18,7 +18,7 @@
 
 enum { NX = 1, XX = 2, GT = 4, LT = 8, CH = 16, INCR = 32 };
 
-struct adding {
+struct zadd_state {
     int flags;
     const struct bytes *pairs; /* score, member, ... */
     uint32_t count;
@@ -27,14 +27,14 @@ struct adding {
     double score;
 };
 
-static bool parse_adding(const struct cmd_args *a, int flags, struct adding *add, struct reply *out)
+static bool parse_zadd(const struct cmd_args *a, int flags, struct zadd_state *add, struct reply *out)
 {
     static const char *const name[] = {"nx", "xx", "gt", "lt", "ch", "incr"};
     uint32_t at = 2;
     double score;
     for (int f = 0; at < a->count && f < 6; f++)
         if (bytes_equal_nocase(a->v[at], name[f])) flags |= 1 << f, at++, f = -1;
-    *add = (struct adding){flags, a->v + at, (a->count - at) / 2, .score = 0};
+    *add = (struct zadd_state){flags, a->v + at, (a->count - at) / 2, .score = 0};
     if ((a->count - at) % 2 || !add->count) return reply_error(out, ERR_SYNTAX), false;
     if ((flags & NX) && (flags & XX))
         return reply_error(out, "ERR XX and NX options at the same time are not compatible"), false;
@@ -51,31 +51,31 @@ static bool parse_adding(const struct cmd_args *a, int flags, struct adding *add
 }
 
 /* False: answered or missed. */
-static bool add_one(struct collection *c, struct adding *add, const struct bytes pair[2],
+static bool add_one(struct collection *c, struct zadd_state *add, const struct bytes pair[2],
                     struct reply *out)
 {
     struct zset_entry x = {.member = pair[1]};
     struct zset_found f;
     (void)zset_score_parse(pair[0], &x.score);
-    bool there = zset_look(c, x.member, &f);
-    if (add->flags & (there ? NX : XX)) return true;
-    if (there && (add->flags & INCR)) x.score += f.score;
+    bool exists = zset_lookup(c, x.member, &f);
+    if (add->flags & (exists ? NX : XX)) return true;
+    if (exists && (add->flags & INCR)) x.score += f.score;
     if (isnan(x.score)) return reply_error(out, "ERR resulting score is not a number (NaN)"), false;
-    if (there &&
+    if (exists &&
         (((add->flags & GT) && x.score <= f.score) || ((add->flags & LT) && x.score >= f.score)))
         return true;
     add->done = true;
     add->score = x.score;
-    if (there && x.score == f.score) return true;
-    there ? add->updated++ : add->added++;
+    if (exists && x.score == f.score) return true;
+    exists ? add->updated++ : add->added++;
     return zset_put(c, &x, &f);
 }
 
 static void add(struct view *v, const struct cmd_args *a, int flags, struct reply *out)
 {
     struct collection c;
-    struct adding add;
-    if (!parse_adding(a, flags, &add, out) || !zset_get(v, a->v[1], &c, out)) return;
+    struct zadd_state add;
+    if (!parse_zadd(a, flags, &add, out) || !zset_get(v, a->v[1], &c, out)) return;
     bool ok = true;
     for (uint32_t i = 0; ok && i < add.count; i++)
         ok = add_one(&c, &add, add.pairs + 2 * (size_t)i, out);
@@ -104,25 +104,25 @@ static void cmd_zincrby(struct view *v, const struct cmd_args *a, struct reply *
 static void cmd_zrem(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    int64_t gone = 0;
+    int64_t removed = 0;
     if (!zset_get(v, a->v[1], &c, out)) return;
     for (uint32_t i = 2; i < a->count && !v->missed; i++) {
         struct zset_entry x = {.member = a->v[i]};
-        if (zset_find(&c, x.member, &x.score) && zset_remove(&c, &x)) gone++;
+        if (zset_find(&c, x.member, &x.score) && zset_remove(&c, &x)) removed++;
     }
-    reply_i64(out, gone);
+    reply_i64(out, removed);
     collection_end(&c);
 }
 
 /* Answers with up to `count` members from one end and their scores, and removes them. */
 static void pop_some(struct collection *c, bool last, uint64_t count, bool pairs, struct reply *out)
 {
-    struct elements *e = &c->map[0];
-    struct elements_place p;
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
     if (count > e->count) count = e->count;
     reply_array(out, pairs ? count : 2 * count);
-    bool more = count && elements_at(e, last ? e->count - 1 : 0, &p);
-    for (uint64_t n = 0; more; more = last ? elements_previous(e, &p) : elements_next(e, &p)) {
+    bool more = count && counted_map_at(e, last ? e->count - 1 : 0, &p);
+    for (uint64_t n = 0; more; more = last ? counted_map_prev(e, &p) : counted_map_next(e, &p)) {
         struct zset_entry x = zset_at(&p);
         if (pairs) reply_array(out, 2);
         reply_bulk(out, x.member);
@@ -172,11 +172,11 @@ static bool first_zset(struct view *v, const struct bytes *keys, uint32_t n, str
 static void bpop(struct view *v, const struct cmd_args *a, bool last, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     if (!args_check_timeout(a->v[a->count - 1], out)) return;
     if (!first_zset(v, a->v + 1, a->count - 2, &c, out)) return;
     uint64_t rank = last ? c.map[0].count - 1 : 0;
-    if (elements_at(&c.map[0], rank, &p)) {
+    if (counted_map_at(&c.map[0], rank, &p)) {
         struct zset_entry x = zset_at(&p);
         reply_array(out, 3);
         reply_bulk(out, c.o.key);
@@ -259,20 +259,20 @@ static void cmd_zmscore(struct view *v, const struct cmd_args *a, struct reply *
 }
 
 /* ZRANK key member [WITHSCORE] */
-static void rank(struct view *v, const struct cmd_args *a, bool back, struct reply *out)
+static void rank(struct view *v, const struct cmd_args *a, bool reverse, struct reply *out)
 {
     struct collection c;
     struct zset_entry x = {.member = a->v[2]};
-    uint64_t place;
+    uint64_t index;
     bool score = a->count == 4;
     if (a->count > 4)
         return reply_errorf(out, "ERR wrong number of arguments for '%s' command",
-                            back ? "zrevrank" : "zrank");
+                            reverse ? "zrevrank" : "zrank");
     if (score && !bytes_equal_nocase(a->v[3], "withscore")) return reply_error(out, ERR_SYNTAX);
     if (!zset_get(v, a->v[1], &c, out)) return;
-    if (zset_find(&c, x.member, &x.score) && zset_rank(&c, &x, &place)) {
+    if (zset_find(&c, x.member, &x.score) && zset_rank(&c, &x, &index)) {
         if (score) reply_array(out, 2);
-        reply_i64(out, (int64_t)(back ? c.map[0].count - 1 - place : place));
+        reply_i64(out, (int64_t)(reverse ? c.map[0].count - 1 - index : index));
         if (score) reply_double(out, (long double)x.score);
     } else {
         score ? reply_nil_array(out) : reply_nil(out);
@@ -308,8 +308,8 @@ static uint64_t draw_distinct(struct view *v, struct map *taken, uint64_t last)
 static void random_members(struct view *v, struct collection *c, int64_t count, bool scores,
                            struct reply *out)
 {
-    struct elements *e = &c->map[0];
-    struct elements_place p;
+    struct counted_map *e = &c->map[0];
+    struct counted_map_cursor p;
     struct map taken = {0};
     struct buf items = {0};
     struct reply reply = reply_part(out, &items);
@@ -318,12 +318,12 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
     if (!e->count || (!repeat && n > e->count)) n = e->count;
     if (!view_work(v, n * DRAW_NS)) return;
     if (!repeat && n < e->count && !view_allocates(v, n * DRAW_BYTES)) return;
-    zset_expect(c, n);
+    zset_prefetch_hint(c, n);
     for (; i < n && items.size <= ARGS_RANDOM_BYTES; i++) {
         uint64_t rank = n == e->count && !repeat ? i
                         : repeat                 ? prng_below(&v->random, e->count)
                                                  : draw_distinct(v, &taken, e->count - n + i);
-        if (!elements_at(e, rank, &p)) break;
+        if (!counted_map_at(e, rank, &p)) break;
         struct zset_entry x = zset_at(&p);
         zset_reply(&reply, &x, scores);
     }
@@ -341,7 +341,7 @@ static void random_members(struct view *v, struct collection *c, int64_t count, 
 static void cmd_zrandmember(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct collection c;
-    struct elements_place p;
+    struct counted_map_cursor p;
     int64_t count = 0;
     bool scores = a->count == 4;
     if (a->count > 2 && !args_parse_random(a->v[2], &count, out)) return;
@@ -353,7 +353,7 @@ static void cmd_zrandmember(struct view *v, const struct cmd_args *a, struct rep
         random_members(v, &c, count, scores, out);
     else if (!c.map[0].count)
         reply_nil(out);
-    else if (elements_at(&c.map[0], prng_below(&v->random, c.map[0].count), &p))
+    else if (counted_map_at(&c.map[0], prng_below(&v->random, c.map[0].count), &p))
         reply_bulk(out, collection_member(p.key));
     collection_end(&c);
 }
@@ -364,28 +364,28 @@ static void cmd_zrandmember(struct view *v, const struct cmd_args *a, struct rep
  * member's hash: it needs no memory of the walk and survives any change of the set. Members that
  * agree in them are never divided between two calls, so 0 never means "go on". */
 
-#define PLACE_REST (64 - SCAN_CURSOR_BITS)
+#define POSITION_SHIFT (64 - SCAN_CURSOR_BITS)
 
 /* Writes the members from the cursor on; returns where to go on, or 0. */
 static uint64_t scan(struct collection *c, uint64_t cursor, const struct scan_options *options,
                      struct reply *items, size_t *count)
 {
-    struct elements *e = c->map[1].count ? &c->map[1] : &c->map[0];
-    struct elements_place p;
+    struct counted_map *e = c->map[1].count ? &c->map[1] : &c->map[0];
+    struct counted_map_cursor p;
     struct view *v = e->rows->view;
     uint8_t from[8];
     char text[BYTES_DOUBLE_MAX];
-    uint64_t place = 0;
+    uint64_t position = 0;
     bool all = !c->map[1].count;
-    be64_put(from, all ? 0 : cursor << PLACE_REST);
-    bool more = e->count && elements_from(e, bytes_of(from, sizeof from), &p);
-    for (uint64_t seen = 0; more; more = elements_next(e, &p), seen++) {
-        uint64_t here = be64_get(p.key.data) >> PLACE_REST;
-        bool enough = seen >= options->count || (seen && view_is_spent(v));
-        if (!all && enough && here != place) return here;
-        place = here;
+    be64_put(from, all ? 0 : cursor << POSITION_SHIFT);
+    bool more = e->count && counted_map_seek(e, bytes_of(from, sizeof from), &p);
+    for (uint64_t seen = 0; more; more = counted_map_next(e, &p), seen++) {
+        uint64_t here = be64_get(p.key.data) >> POSITION_SHIFT;
+        bool enough = seen >= options->count || (seen && view_should_yield(v));
+        if (!all && enough && here != position) return here;
+        position = here;
         struct zset_entry x = all ? zset_at(&p) : zset_at_hash(&p);
-        if (!scan_finds(v, options, x.member)) continue;
+        if (!scan_matches(v, options, x.member)) continue;
         reply_bulk(items, x.member);
         reply_bulk(items, bytes_of(text, bytes_put_double(text, x.score)));
         *count += 2;
@@ -419,18 +419,18 @@ static void cmd_zscan(struct view *v, const struct cmd_args *a, struct reply *ou
 
 const struct command zsets_commands[] = {
     {"bzmpop", NULL, -5, CMD_WRITE | CMD_NUMKEYS, .first = 2, .step = 1, .group = "sorted-set",
-     .fn = cmd_bzmpop, .awaits = 'z', .timeout = 1, .since = "7.0.0",
+     .fn = cmd_bzmpop, .blocks_on = 'z', .timeout = 1, .since = "7.0.0",
      .complexity = "O(K + M*log N) where K is the number of keys and M of members removed",
      .summary = "ZMPOP; waits for a member",
      .syntax = "timeout numkeys key [key ...] <MIN|MAX> [COUNT count]"},
     {"bzpopmax", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
-     .group = "sorted-set", .fn = cmd_bzpopmax, .awaits = 'z', .timeout = -1, .since = "5.0.0",
+     .group = "sorted-set", .fn = cmd_bzpopmax, .blocks_on = 'z', .timeout = -1, .since = "5.0.0",
      .complexity = "O(K + log N) where K is the number of keys",
      .summary = "Removes the member with the highest score of the first set that has any; waits "
                 "for one",
      .syntax = "key [key ...] timeout"},
     {"bzpopmin", NULL, -3, CMD_WRITE | CMD_NOSCRIPT | CMD_FAST, .first = 1, .last = -2, .step = 1,
-     .group = "sorted-set", .fn = cmd_bzpopmin, .awaits = 'z', .timeout = -1, .since = "5.0.0",
+     .group = "sorted-set", .fn = cmd_bzpopmin, .blocks_on = 'z', .timeout = -1, .since = "5.0.0",
      .complexity = "O(K + log N) where K is the number of keys",
      .summary = "Removes the member with the lowest score of the first set that has any; waits "
                 "for one",

@@ -28,24 +28,24 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define BANK_TELLERS_MAX  5
+#define BANK_CLIENTS_MAX  5
 #define BANK_ACCOUNTS_MAX 12
 #define BANK_STEP         27720 /* any distance of two accounts divides it */
 
 struct bank_transfer;
-struct bank_snapshot;
+struct bank_audit_result;
 struct bank_pair;
 
-struct bank_teller {
+struct bank_client_history {
     struct bank_transfer *transfer; /* [serial] */
-    uint32_t sent, refused, capacity;
+    uint32_t sent, rejected, capacity;
     uint32_t seen; /* the greatest counter that anybody was told of */
 };
 
-struct bank_judge {
-    uint32_t tellers, accounts;
-    struct bank_teller teller[BANK_TELLERS_MAX];
-    struct bank_snapshot *audit; /* in their order */
+struct bank_checker {
+    uint32_t clients, accounts;
+    struct bank_client_history client[BANK_CLIENTS_MAX];
+    struct bank_audit_result *audit; /* in their order */
     uint32_t audits, audits_capacity;
     struct bank_pair *pair; /* [value] */
     uint32_t pairs, pairs_capacity;
@@ -56,35 +56,35 @@ struct bank_judge {
 
 /* An audit under way, and what it saw. */
 struct bank_audit {
-    uint32_t floor[BANK_TELLERS_MAX];
+    uint32_t floor[BANK_CLIENTS_MAX];
 };
 struct bank_view { /* 0: absent */
-    int64_t account[BANK_ACCOUNTS_MAX], counter[BANK_TELLERS_MAX], last[BANK_TELLERS_MAX];
+    int64_t account[BANK_ACCOUNTS_MAX], counter[BANK_CLIENTS_MAX], last[BANK_CLIENTS_MAX];
 };
 
-void bank_judge_init(struct bank_judge *j, uint32_t tellers, uint32_t accounts);
-void bank_judge_deinit(struct bank_judge *j);
+void bank_checker_init(struct bank_checker *j, uint32_t clients, uint32_t accounts);
+void bank_checker_deinit(struct bank_checker *j);
 
 /* A teller moves from `from` to `to`, which is above it for even tellers and else below. */
 int64_t bank_amount(uint32_t from, uint32_t to);
 
 /* Returns the serial number. What is never answered may be done at any time. */
-uint32_t bank_transfer_sent(struct bank_judge *j, uint32_t teller);
+uint32_t bank_transfer_sent(struct bank_checker *j, uint32_t client);
 /* before: what was in `last`; 0: absent. */
-bool bank_transfer_done(struct bank_judge *j, uint32_t teller, uint32_t serial, int64_t counter,
+bool bank_transfer_done(struct bank_checker *j, uint32_t client, uint32_t serial, int64_t counter,
                         int64_t before);
-bool bank_transfer_refused(struct bank_judge *j, uint32_t teller, uint32_t serial);
+bool bank_transfer_rejected(struct bank_checker *j, uint32_t client, uint32_t serial);
 
-struct bank_audit bank_audit_sent(const struct bank_judge *j);
-bool bank_audit_done(struct bank_judge *j, const struct bank_audit *audit,
+struct bank_audit bank_audit_sent(const struct bank_checker *j);
+bool bank_audit_done(struct bank_checker *j, const struct bank_audit *audit,
                      const struct bank_view *view);
 
 /* Returns the value to write into both keys. */
-uint32_t bank_pair_sent(struct bank_judge *j);
-void bank_pair_done(struct bank_judge *j, uint32_t value);
-bool bank_pair_refused(struct bank_judge *j, uint32_t value);
+uint32_t bank_pair_sent(struct bank_checker *j);
+void bank_pair_done(struct bank_checker *j, uint32_t value);
+bool bank_pair_rejected(struct bank_checker *j, uint32_t value);
 /* Returns what bank_pair_read is to be told as `since`. */
-uint64_t bank_pair_read_sent(const struct bank_judge *j);
-bool bank_pair_read(struct bank_judge *j, uint64_t since, int64_t a, int64_t b);
+uint64_t bank_pair_read_sent(const struct bank_checker *j);
+bool bank_pair_read(struct bank_checker *j, uint64_t since, int64_t a, int64_t b);
 
 #endif

@@ -161,23 +161,23 @@ static void write_txn(const struct check *c, uint32_t txn)
     }
 }
 
-#define SAY(c, ...) buf_printf((c)->why, __VA_ARGS__)
+#define EXPLAIN(c, ...) buf_printf((c)->why, __VA_ARGS__)
 
 static void write_edge(struct check *c, const struct graph_edge *e)
 {
-    SAY(c, "\n  T%u ", e->from);
+    EXPLAIN(c, "\n  T%u ", e->from);
     switch (e->kind) {
     case DEPENDS_WW:
-        SAY(c, "appended %u to k%u before T%u appended %u [ww]", e->before, e->key, e->to,
+        EXPLAIN(c, "appended %u to k%u before T%u appended %u [ww]", e->before, e->key, e->to,
             e->value);
         break;
     case DEPENDS_WR:
-        SAY(c, "appended %u to k%u, which T%u read [wr]", e->value, e->key, e->to);
+        EXPLAIN(c, "appended %u to k%u, which T%u read [wr]", e->value, e->key, e->to);
         break;
     case DEPENDS_RW:
-        SAY(c, "read k%u before T%u appended %u to it [rw]", e->key, e->to, e->value);
+        EXPLAIN(c, "read k%u before T%u appended %u to it [rw]", e->key, e->to, e->value);
         break;
-    default: SAY(c, "had ended before T%u began [rt]", e->to); break;
+    default: EXPLAIN(c, "had ended before T%u began [rt]", e->to); break;
     }
 }
 
@@ -205,13 +205,13 @@ static bool is_consistent(const struct check *c, uint32_t txn, const struct cycl
     return true;
 }
 
-static enum cycles_anomaly check_alone(struct check *c, uint32_t txn, const struct cycles_op *read)
+static enum cycles_anomaly check_single_read(struct check *c, uint32_t txn, const struct cycles_op *read)
 {
     c->reads++;
     for (uint32_t i = 0; i < read->count; i++) {
         struct append *a = append_of(c, read->key, read->values[i]);
         if (!a || a->read == c->reads) {
-            SAY(c, "T%u read %u of k%u, %s", txn, read->values[i], read->key,
+            EXPLAIN(c, "T%u read %u of k%u, %s", txn, read->values[i], read->key,
                 a ? "and again in the same list" : "which nobody appended");
             write_txn(c, txn);
             return a ? CYCLES_DUPLICATE : CYCLES_GARBAGE;
@@ -220,7 +220,7 @@ static enum cycles_anomaly check_alone(struct check *c, uint32_t txn, const stru
         c->done[a->txn] = true;
     }
     if (is_consistent(c, txn, read)) return CYCLES_NONE;
-    SAY(c, "T%u read k%u, and not what it had read and appended itself", txn, read->key);
+    EXPLAIN(c, "T%u read k%u, and not what it had read and appended itself", txn, read->key);
     write_txn(c, txn);
     return CYCLES_INTERNAL;
 }
@@ -232,7 +232,7 @@ static enum cycles_anomaly check_aborted(struct check *c, uint32_t txn,
     for (uint32_t i = 0; i < read->count; i++) {
         const struct append *a = append_of(c, read->key, read->values[i]);
         if (c->h->txn[a->txn].outcome != CYCLES_ABORTED) continue;
-        SAY(c, "T%u read %u of k%u, which T%u appended, and T%u was aborted", txn, a->value, a->key,
+        EXPLAIN(c, "T%u read %u of k%u, which T%u appended, and T%u was aborted", txn, a->value, a->key,
             a->txn, a->txn);
         write_txn(c, a->txn);
         write_txn(c, txn);
@@ -258,7 +258,7 @@ static enum cycles_anomaly check_order(struct check *c, uint32_t txn, const stru
     if (!read->count ||
         memcmp(read->values, k->longest->values, read->count * sizeof(uint32_t)) == 0)
         return CYCLES_NONE;
-    SAY(c, "T%u and T%u read k%u, and neither read a prefix of what the other one did", txn,
+    EXPLAIN(c, "T%u and T%u read k%u, and neither read a prefix of what the other one did", txn,
         k->longest_by, read->key);
     write_txn(c, txn);
     write_txn(c, k->longest_by);
@@ -272,7 +272,7 @@ static enum cycles_anomaly check_intermediate(struct check *c, uint32_t txn,
     if (!read->count) return CYCLES_NONE;
     const struct append *a = append_of(c, read->key, read->values[read->count - 1]);
     if (a->txn == txn || a->final) return CYCLES_NONE;
-    SAY(c, "T%u read k%u after T%u had appended %u to it, and before all that T%u appended", txn,
+    EXPLAIN(c, "T%u read k%u after T%u had appended %u to it, and before all that T%u appended", txn,
         a->key, a->txn, a->value, a->txn);
     write_txn(c, a->txn);
     write_txn(c, txn);
@@ -294,7 +294,7 @@ static enum cycles_anomaly each_read(struct check *c,
 
 static enum cycles_anomaly check_reads(struct check *c)
 {
-    enum cycles_anomaly found = each_read(c, check_alone);
+    enum cycles_anomaly found = each_read(c, check_single_read);
     if (!found) found = each_read(c, check_aborted);
     if (!found) found = each_read(c, note_longest);
     if (!found) found = each_read(c, check_order);
@@ -369,8 +369,8 @@ static int moment_compare(const void *x, const void *y)
  * and the other edges follow. */
 static void depend_time(struct check *c)
 {
-    size_t room = (c->h->txns + 1) * sizeof(struct moment);
-    struct moment *begin = mem_alloc(room), *end = mem_alloc(room);
+    size_t bytes = (c->h->txns + 1) * sizeof(struct moment);
+    struct moment *begin = mem_alloc(bytes), *end = mem_alloc(bytes);
     uint32_t *frontier = mem_alloc((c->h->txns + 1) * sizeof *frontier);
     uint32_t count = 0, ended = 0, width = 0;
     for (uint32_t i = 0; i < c->h->txns; i++) {
@@ -428,7 +428,7 @@ static enum cycles_anomaly check_graph(struct check *c)
             graph_shortest_cycle(&c->graph, cycle_kinds[i].first, cycle_kinds[i].rest, cycle);
         if (!length) continue;
         found = cycle_kinds[i].name;
-        SAY(c, "a cycle of %u transactions, each of which must come before the next", length);
+        EXPLAIN(c, "a cycle of %u transactions, each of which must come before the next", length);
         for (uint32_t e = 0; e < length; e++) write_edge(c, &cycle[e]);
         for (uint32_t e = 0; e < length; e++) write_txn(c, cycle[e].from);
     }

@@ -83,7 +83,7 @@ static uint32_t text_index(struct check_history *h, struct bytes bytes)
 static struct value value_of(struct check_history *h, struct check_value v)
 {
     struct value value = {0, ABSENT, 0};
-    if (!v.there) return value;
+    if (!v.present) return value;
     value.text = text_index(h, v.bytes);
     value.kind = bytes_to_i64(v.bytes, &value.n) ? NUMBER : TEXT;
     if (value.kind == TEXT) value.n = value.text;
@@ -107,7 +107,7 @@ bool check_add(struct check_history *h, const struct check_op *op)
     int64_t n;
 
     if (op->kind >= CHECK_KINDS || op->outcome > CHECK_UNKNOWN) return false;
-    if (has_argument(op->kind) && !op->argument.there) return false;
+    if (has_argument(op->kind) && !op->argument.present) return false;
     if (op->kind == CHECK_ADD && !bytes_to_i64(op->argument.bytes, &n)) return false;
     item.call = op->call;
     item.ret = op->outcome == CHECK_OK ? op->ret : UINT64_MAX;
@@ -169,21 +169,21 @@ static bool is_flag(struct value v, bool flag)
 static bool model_step(const struct item *op, bool wildcard, struct value old, struct value *now)
 {
     static const struct value absent = {0, ABSENT, 0};
-    bool there = old.kind != ABSENT;
+    bool present = old.kind != ABSENT;
 
     *now = old;
     switch (op->kind) {
     case CHECK_READ: return wildcard || same(op->result, old);
     case CHECK_WRITE: *now = op->argument; return true;
-    case CHECK_PUT: *now = op->argument; return wildcard || is_flag(op->result, !there);
+    case CHECK_PUT: *now = op->argument; return wildcard || is_flag(op->result, !present);
     case CHECK_CREATE:
-        if (!there) *now = op->argument;
-        return wildcard || is_flag(op->result, !there);
+        if (!present) *now = op->argument;
+        return wildcard || is_flag(op->result, !present);
     case CHECK_SWAP: *now = op->argument; return wildcard || same(op->result, old);
     case CHECK_CAS:
         if (same(op->expected, old)) *now = op->argument;
         return wildcard || is_flag(op->result, same(op->expected, old));
-    case CHECK_DELETE: *now = absent; return wildcard || is_flag(op->result, there);
+    case CHECK_DELETE: *now = absent; return wildcard || is_flag(op->result, present);
     case CHECK_TAKE: *now = absent; return wildcard || same(op->result, old);
     case CHECK_ADD:
         if (old.kind == TEXT) return wildcard;
@@ -227,7 +227,7 @@ struct event {
  * of the first are dense (all up to some point, then a few), those of the second sparse. */
 struct op {
     const struct item *item;
-    bool known, idle; /* idle: known, and its answer says that it changed nothing */
+    bool known, no_change; /* idle: known, and its answer says that it changed nothing */
     uint32_t rank;    /* among the known, or the unknown */
 };
 
@@ -275,12 +275,12 @@ static int event_compare(const void *a, const void *b, void *ctx)
 }
 
 /* Takes the key's items up to the time `cut`: those that return later are pending then. */
-static void search_ops(struct search *s, const struct item **items, uint32_t count, uint64_t cut)
+static void search_ops(struct search *s, const struct item **items, uint32_t count, uint64_t until)
 {
     uint32_t rank[2] = {0, 0};
     s->ops = mem_alloc((count + 1) * sizeof *s->ops);
-    for (uint32_t i = 0; i < count && items[i]->call <= cut; i++) {
-        bool known = items[i]->outcome == CHECK_OK && items[i]->ret <= cut;
+    for (uint32_t i = 0; i < count && items[i]->call <= until; i++) {
+        bool known = items[i]->outcome == CHECK_OK && items[i]->ret <= until;
         if (!known && items[i]->kind == CHECK_READ)
             continue; /* rule C2: it never changes anything */
         s->ops[s->count++] =
@@ -316,11 +316,11 @@ static void search_events(struct search *s)
     mem_free(calls);
 }
 
-static void search_init(struct search *s, const struct item **items, uint32_t count, uint64_t cut,
+static void search_init(struct search *s, const struct item **items, uint32_t count, uint64_t until,
                         uint64_t budget)
 {
     *s = (struct search){.budget = budget};
-    search_ops(s, items, count, cut);
+    search_ops(s, items, count, until);
     search_events(s);
     s->stack = mem_alloc((s->count + 1) * sizeof *s->stack);
     s->cache_mask = 1023;
@@ -455,7 +455,7 @@ static void linearize_forced(struct search *s)
     while (e && e->is_call) {
         struct value now;
         const struct op *op = &s->ops[e->op];
-        if (op->idle && model_step(op->item, false, s->value, &now)) {
+        if (op->no_change && model_step(op->item, false, s->value, &now)) {
             ASSERT(same(now, s->value));
             linearize(s, e, now, true);
             e = s->head.next; /* its return may have been the first */
@@ -472,7 +472,7 @@ static bool linearize_next(struct search *s, struct event *e)
     for (; e && e->is_call; e = e->next) {
         struct value now;
         const struct op *op = &s->ops[e->op];
-        if (op->idle || !model_step(op->item, !op->known, s->value, &now)) continue;
+        if (op->no_change || !model_step(op->item, !op->known, s->value, &now)) continue;
         if (!op->known && same(now, s->value)) continue; /* rule C2 */
         if (!cache_add(s, op, now)) continue;
         linearize(s, e, now, false);
@@ -512,11 +512,11 @@ static enum check_verdict search_run(struct search *s)
 
 /* ---- verdicts and explanations ---- */
 
-static enum check_verdict judge(const struct item **items, uint32_t count, uint64_t cut,
+static enum check_verdict check_prefix(const struct item **items, uint32_t count, uint64_t until,
                                 uint64_t budget)
 {
     struct search s;
-    search_init(&s, items, count, cut, budget);
+    search_init(&s, items, count, until, budget);
     enum check_verdict verdict = search_run(&s);
     search_deinit(&s);
     return verdict;
@@ -531,7 +531,7 @@ static int u64_compare(const void *a, const void *b)
 /* The first return at which the history stops being linearizable. Beginnings of a linearizable
  * history are linearizable, so bisection finds it; what is too hard counts as linearizable, which
  * can only make the part longer. */
-static uint64_t shortest_cut(const struct item **items, uint32_t count, uint64_t budget)
+static uint64_t shortest_failing_prefix(const struct item **items, uint32_t count, uint64_t budget)
 {
     uint64_t *returns = mem_alloc((count + 1) * sizeof *returns);
     uint32_t n = 0;
@@ -543,14 +543,14 @@ static uint64_t shortest_cut(const struct item **items, uint32_t count, uint64_t
     uint32_t lo = 0, hi = n - 1; /* returns[hi] is bad */
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
-        if (judge(items, count, returns[mid], budget) == CHECK_VIOLATION)
+        if (check_prefix(items, count, returns[mid], budget) == CHECK_VIOLATION)
             hi = mid;
         else
             lo = mid + 1;
     }
-    uint64_t cut = returns[hi];
+    uint64_t until = returns[hi];
     mem_free(returns);
-    return cut;
+    return until;
 }
 
 #define LINES_MAX 64
@@ -604,7 +604,7 @@ static void explain(const struct check_history *h, const struct item **items, ui
                     uint64_t budget, struct buf *out)
 {
     struct search s;
-    search_init(&s, items, count, shortest_cut(items, count, budget), budget);
+    search_init(&s, items, count, shortest_failing_prefix(items, count, budget), budget);
     s.best = mem_alloc((s.count + 1) * sizeof *s.best);
     enum check_verdict verdict = search_run(&s);
     ASSERT(verdict == CHECK_VIOLATION);
@@ -639,7 +639,7 @@ enum check_verdict check_linearizable(const struct check_history *h, uint64_t bu
     qsort(items, h->count, sizeof(struct item *), item_compare);
     for (size_t from = 0, to; from < h->count && worst != CHECK_VIOLATION; from = to) {
         for (to = from; to < h->count && items[to]->key == items[from]->key; to++) continue;
-        enum check_verdict verdict = judge(items + from, (uint32_t)(to - from), UINT64_MAX, budget);
+        enum check_verdict verdict = check_prefix(items + from, (uint32_t)(to - from), UINT64_MAX, budget);
         if (verdict == CHECK_LINEARIZABLE) continue;
         worst = verdict;
         if (!explanation) continue;

@@ -46,7 +46,7 @@ enum check_outcome {
  */
 
 struct check_value {
-    bool there; /* false: nil */
+    bool present; /* false: nil */
     struct bytes bytes;
 };
 #define CHECK_NIL ((struct check_value){false, {NULL, 0}})

@@ -28,7 +28,7 @@ static bool read_all(const char *path, struct buf *out)
     return ok;
 }
 
-static int judge_file(const char *path, uint64_t budget)
+static int check_file(const char *path, uint64_t budget)
 {
     struct buf text = {0}, message = {0};
     struct check_history *h = check_new();
@@ -72,6 +72,6 @@ int main(int argc, char **argv)
         at += 2;
     }
     if (at == argc || (argv[at][0] == '-' && argv[at][1])) return usage();
-    for (; at < argc; at++) status = worse(status, judge_file(argv[at], budget));
+    for (; at < argc; at++) status = worse(status, check_file(argv[at], budget));
     return status;
 }

@@ -59,7 +59,7 @@ static void write_word(struct bytes s, struct buf *out)
 static void write_value(struct check_value v, struct buf *out)
 {
     buf_u8(out, ' ');
-    if (v.there)
+    if (v.present)
         write_word(v.bytes, out);
     else
         buf_printf(out, "nil");
@@ -108,7 +108,7 @@ struct line {
     struct buf bytes; /* the words without quotes */
     struct word words[WORDS_MAX];
     uint32_t count;
-    const char *wrong; /* NULL: nothing */
+    const char *problem; /* NULL: nothing */
 };
 
 static int hex_digit(uint8_t c)
@@ -162,12 +162,12 @@ static void read_words(struct bytes line, struct line *l)
     size_t i = 0;
     buf_clear(&l->bytes);
     l->count = 0;
-    l->wrong = NULL;
+    l->problem = NULL;
     while (true) {
         while (i < line.size && is_blank(line.data[i])) i++;
         if (i == line.size || (l->count == 0 && line.data[i] == '#')) return;
         if (l->count == WORDS_MAX) {
-            l->wrong = "too many words";
+            l->problem = "too many words";
             return;
         }
         struct word *w = &l->words[l->count++];
@@ -175,7 +175,7 @@ static void read_words(struct bytes line, struct line *l)
         if (w->quoted) {
             i = read_quoted(line, i, &l->bytes);
             if (i == 0 || (i < line.size && !is_blank(line.data[i]))) {
-                l->wrong = "a quoted word that does not end, or an escape that is none";
+                l->problem = "a quoted word that does not end, or an escape that is none";
                 return;
             }
         } else {
@@ -248,24 +248,24 @@ static const char *read_op(const struct line *l, struct check_op *op)
 bool check_read(struct check_history *h, struct bytes text, struct buf *error)
 {
     struct line l = {0};
-    const char *wrong = NULL;
+    const char *problem = NULL;
     size_t number = 0, at = 0;
 
-    while (at < text.size && !wrong) {
+    while (at < text.size && !problem) {
         const uint8_t *end = memchr(text.data + at, '\n', text.size - at);
         size_t size = end ? (size_t)(end - text.data) - at : text.size - at;
         struct check_op op;
         number++;
         read_words(bytes_of(text.data + at, size), &l);
-        wrong = l.wrong;
-        if (!wrong && l.count) {
-            wrong = read_op(&l, &op);
-            if (!wrong && !check_add(h, &op))
-                wrong = "it returns before its call, or its argument is none";
+        problem = l.problem;
+        if (!problem && l.count) {
+            problem = read_op(&l, &op);
+            if (!problem && !check_add(h, &op))
+                problem = "it returns before its call, or its argument is none";
         }
         at += size + 1;
     }
-    if (wrong) buf_printf(error, "line %zu: %s", number, wrong);
+    if (problem) buf_printf(error, "line %zu: %s", number, problem);
     buf_deinit(&l.bytes);
-    return !wrong;
+    return !problem;
 }

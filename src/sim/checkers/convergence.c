@@ -8,7 +8,7 @@
 /* ---- the map ---- */
 
 /* The node whose map is the newest; NULL: nobody has one that was agreed. */
-struct node *members_map(const struct sim *s)
+struct node *members_newest_map(const struct sim *s)
 {
     struct node *best = NULL;
     uint64_t newest = 0;
@@ -36,26 +36,26 @@ static bool is_merged_away(const struct sim *s, uint32_t group)
 }
 
 /* The newest configuration of a group that anybody ever saw; NULL: none. */
-const struct paxos_config *members_config(const struct sim *s, uint32_t group, uint64_t *position)
+const struct paxos_config *members_newest_config(const struct sim *s, uint32_t group, uint64_t *position)
 {
-    const struct seat *best = NULL;
+    const struct replica_observation *best = NULL;
     if (is_merged_away(s, group)) return NULL;
     for (uint32_t i = 0; i < s->nodes; i++) {
-        const struct seat *seat = &s->member[i].seat[group];
-        if (!seat->config.count) continue;
-        if (!best || seat->config_position > best->config_position) best = seat;
+        const struct replica_observation *observed = &s->member[i].observed[group];
+        if (!observed->config.count) continue;
+        if (!best || observed->config_position > best->config_position) best = observed;
     }
     if (position) *position = best ? best->config_position : 0;
     return best ? &best->config : NULL;
 }
 
 /* Its replica has a state, and the node was not given up since it last had everything. */
-static bool is_counted_on(const struct sim *s, uint32_t group, const struct paxos_member *p)
+static bool replica_is_dependable(const struct sim *s, uint32_t group, const struct paxos_member *p)
 {
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
-        const struct seat *seat = &m->seat[group];
-        if (m->id == p->node) return seat->seen == p->replica && !seat->installing && !m->behind;
+        const struct replica_observation *observed = &m->observed[group];
+        if (m->id == p->node) return observed->seen_replica == p->replica && !observed->installing && !m->behind;
     }
     return false;
 }
@@ -70,12 +70,12 @@ static bool witness_suffices(const struct sim *s, uint32_t group, const struct p
         const struct paxos_member *p = &c->member[i];
         if (p->node == id) continue;
         witness |= p->role == PAXOS_WITNESS;
-        all &= p->role != PAXOS_VOTER || is_counted_on(s, group, p);
+        all &= p->role != PAXOS_VOTER || replica_is_dependable(s, group, p);
     }
     return !witness || all;
 }
 
-static bool may_lose_of(const struct sim *s, uint32_t group, const struct paxos_config *c,
+static bool config_tolerates_loss(const struct sim *s, uint32_t group, const struct paxos_config *c,
                         uint16_t id)
 {
     uint32_t voters = 0, lost = 0;
@@ -91,7 +91,7 @@ static bool may_lose_of(const struct sim *s, uint32_t group, const struct paxos_
 
 /* The configuration that a member's replica goes on from: the one that it is at, or, if it is down,
  * that it has on its disk (seed 43000378). False: it has none. */
-static bool goes_on_from(const struct member *m, uint32_t group, const struct paxos_config *newest,
+static bool effective_config(const struct member *m, uint32_t group, const struct paxos_config *newest,
                          struct paxos_config *out)
 {
     struct node_group_view v;
@@ -102,18 +102,18 @@ static bool goes_on_from(const struct member *m, uint32_t group, const struct pa
         return true;
     }
     for (int i = 0; i < newest->count; i++) member |= newest->member[i].node == m->id;
-    *out = m->seat[group].durable;
+    *out = m->observed[group].durable;
     return m->state == MEMBER_DOWN && member && out->count;
 }
 
-bool member_is_whole(struct member *m)
+bool member_store_is_intact(struct member *m)
 {
     struct node_group_view v;
-    if (!m->rotten) return true;
-    if (m->state != MEMBER_UP || engine_mem_is_rotten(m->disk)) return false;
+    if (!m->store_corrupt) return true;
+    if (m->state != MEMBER_UP || engine_mem_is_corrupt(m->disk)) return false;
     for (uint32_t g = 0; g < m->s->groups; g++)
-        if (node_group(m->node, g, &v) && (v.installing || v.doubted)) return false;
-    m->rotten = false;
+        if (node_group(m->node, g, &v) && (v.installing || v.suspect)) return false;
+    m->store_corrupt = false;
     return true;
 }
 
@@ -124,18 +124,18 @@ bool member_is_whole(struct member *m)
 bool members_may_lose(struct sim *s, const struct member *m)
 {
     struct paxos_config at;
-    if (!members_map(s) || !m->id) return false;
-    for (uint32_t i = 0; i < s->founders; i++)
-        if (!s->member[i].took_part) return false;
+    if (!members_newest_map(s) || !m->id) return false;
+    for (uint32_t i = 0; i < s->initial_nodes; i++)
+        if (!s->member[i].has_participated) return false;
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (&s->member[i] != m && !member_is_whole(&s->member[i])) return false;
-    for (uint32_t i = 0; i < s->nodes; i++) member_configs(&s->member[i]);
+        if (&s->member[i] != m && !member_store_is_intact(&s->member[i])) return false;
+    for (uint32_t i = 0; i < s->nodes; i++) member_refresh_configs(&s->member[i]);
     for (uint32_t g = 0; g < s->groups; g++) {
-        const struct paxos_config *c = members_config(s, g, NULL);
+        const struct paxos_config *c = members_newest_config(s, g, NULL);
         if (!c) continue;
-        if (!may_lose_of(s, g, c, m->id)) return false;
+        if (!config_tolerates_loss(s, g, c, m->id)) return false;
         for (uint32_t i = 0; i < s->nodes; i++)
-            if (goes_on_from(&s->member[i], g, c, &at) && !may_lose_of(s, g, &at, m->id))
+            if (effective_config(&s->member[i], g, c, &at) && !config_tolerates_loss(s, g, &at, m->id))
                 return false;
     }
     return true;
@@ -150,7 +150,7 @@ static struct member *member_of_id(struct sim *s, uint16_t id)
     return NULL;
 }
 
-struct settling {
+struct convergence {
     struct sim *s;
     struct node *map;
     struct ring_settings settings;
@@ -161,21 +161,21 @@ struct settling {
     size_t size;
 };
 
-#define UNSETTLED(t, ...) (snprintf((t)->why, (t)->size, __VA_ARGS__), false)
+#define NOT_CONVERGED(t, ...) (snprintf((t)->why, (t)->size, __VA_ARGS__), false)
 
-static uint8_t state_of(const struct settling *t, uint16_t node)
+static uint8_t state_of(const struct convergence *t, uint16_t node)
 {
     struct ring_row row;
     return node_ring_row(t->map, RING_ROW_NODE, node, &row) ? row.node.state : RING_NODE_FREE;
 }
 
-static bool is_witness(const struct settling *t, uint16_t node)
+static bool is_witness(const struct convergence *t, uint16_t node)
 {
     struct ring_row row;
     return node_ring_row(t->map, RING_ROW_NODE, node, &row) && row.node.witness;
 }
 
-static void count_serving(struct settling *t)
+static void count_serving(struct convergence *t)
 {
     bool witness = false;
     for (uint16_t i = 1; i <= RING_NODES_MAX; i++) {
@@ -189,128 +189,128 @@ static void count_serving(struct settling *t)
 
 /* Somebody who is gone, or is to go, holds nothing, if there are enough others. Who is down keeps
  * its place for the grace time, which may be longer than any run. */
-static bool may_hold(const struct settling *t, uint16_t node)
+static bool may_keep_replicas(const struct convergence *t, uint16_t node)
 {
     uint8_t state = state_of(t, node);
     if (state == RING_NODE_SERVING) return true;
-    if (state == RING_NODE_DOWN) return t->settings.grace_ms > SIM_GRACE_SHORT;
-    return !t->enough && (state == RING_NODE_DRAINING || state == RING_NODE_GONE);
+    if (state == RING_NODE_DOWN) return t->settings.dead_node_timeout_ms > SIM_GRACE_SHORT;
+    return !t->enough && (state == RING_NODE_DRAINING || state == RING_NODE_DEAD);
 }
 
-static bool replica_settled(struct settling *t, const struct ring_group *row,
+static bool replica_converged(struct convergence *t, const struct ring_group *row,
                             const struct paxos_member *p)
 {
     struct node_group_view v;
     struct member *m = member_of_id(t->s, p->node);
-    const struct chain *c = &t->s->agreement.chain[row->id];
-    if (!may_hold(t, p->node))
-        return UNSETTLED(t, "group %u is still on node id %u, which is %s", row->id, p->node,
+    const struct agreed_log *c = &t->s->agreement.log[row->id];
+    if (!may_keep_replicas(t, p->node))
+        return NOT_CONVERGED(t, "group %u is still on node id %u, which is %s", row->id, p->node,
                          ring_node_state_name(state_of(t, p->node)));
     if (p->role != (is_witness(t, p->node) ? PAXOS_WITNESS : PAXOS_VOTER))
-        return UNSETTLED(t, "group %u: the member on node id %u has role %u", row->id, p->node,
+        return NOT_CONVERGED(t, "group %u: the member on node id %u has role %u", row->id, p->node,
                          p->role);
     if (p->role == PAXOS_WITNESS && t->serving >= t->settings.replicas)
-        return UNSETTLED(t, "group %u has a witness, and needs none", row->id);
+        return NOT_CONVERGED(t, "group %u has a witness, and needs none", row->id);
     if (!m || m->damaged) return true; /* lost: it counts as down */
     if (!node_group(m->node, row->id, &v) || v.replica != p->replica || v.installing)
-        return UNSETTLED(t, "group %u: node %u has no replica %u of it, or none that is whole",
+        return NOT_CONVERGED(t, "group %u: node %u has no replica %u of it, or none that is whole",
                          row->id, m->host + 1, p->replica);
     if (v.applied != c->last)
-        return UNSETTLED(t, "group %u: node %u has applied %" PRIu64 " of %" PRIu64, row->id,
+        return NOT_CONVERGED(t, "group %u: node %u has applied %" PRIu64 " of %" PRIu64, row->id,
                          m->host + 1, v.applied, c->last);
     if (v.slot_lo != row->slot_lo || v.slot_hi != row->slot_hi)
-        return UNSETTLED(t, "group %u: node %u has slots [%u, %u), the map says [%u, %u)", row->id,
+        return NOT_CONVERGED(t, "group %u: node %u has slots [%u, %u), the map says [%u, %u)", row->id,
                          m->host + 1, v.slot_lo, v.slot_hi, row->slot_lo, row->slot_hi);
     return true;
 }
 
-static bool group_settled(struct settling *t, uint32_t g)
+static bool group_converged(struct convergence *t, uint32_t g)
 {
     struct ring_row row;
     uint64_t position;
-    const struct paxos_config *c = members_config(t->s, g, &position);
+    const struct paxos_config *c = members_newest_config(t->s, g, &position);
     if (!node_ring_row(t->map, RING_ROW_GROUP, g, &row)) return true;
     const struct ring_group *r = &row.group;
     if (ring_is_merged_away(r)) return true;
-    if (ring_group_changes(r))
-        return UNSETTLED(t,
+    if (ring_group_is_changing(r))
+        return NOT_CONVERGED(t,
                          "group %u is in state %u, with %u targets, to split off group %u, to take "
                          "over %u, or to be (%u, %" PRIu64 ")",
                          g, r->state, r->target_count, r->split_id, r->merge_id, r->merging,
                          r->sealed);
     if (!c || r->config_position != position)
-        return UNSETTLED(
+        return NOT_CONVERGED(
             t, "group %u: its configuration is of position %" PRIu64 ", the map says %" PRIu64, g,
             position, r->config_position);
     if (t->enough && c->count != t->settings.replicas)
-        return UNSETTLED(t, "group %u has %u members, %u are wanted, %u nodes serve", g, c->count,
+        return NOT_CONVERGED(t, "group %u has %u members, %u are wanted, %u nodes serve", g, c->count,
                          t->settings.replicas, t->serving);
     for (int i = 0; i < c->count; i++)
-        if (!replica_settled(t, r, &c->member[i])) return false;
+        if (!replica_converged(t, r, &c->member[i])) return false;
     t->slots += (uint32_t)(r->slot_hi - r->slot_lo);
     return true;
 }
 
 /* Its copy of the map is the newest, row by row. */
-static bool knows_row(struct settling *t, const struct member *m, uint8_t type, uint32_t id)
+static bool has_newest_row(struct convergence *t, const struct member *m, uint8_t type, uint32_t id)
 {
     struct ring_row newest, here;
     if (!node_ring_row(t->map, type, id, &newest)) return true;
     uint64_t epoch = node_ring_row(m->node, type, id, &here) ? ring_row_epoch(&here) : 0;
     if (epoch == ring_row_epoch(&newest)) return true;
-    return UNSETTLED(
+    return NOT_CONVERGED(
         t, "node %u has row %c%u of the map as of epoch %" PRIu64 ", it is of epoch %" PRIu64,
         m->host + 1, type, id, epoch, ring_row_epoch(&newest));
 }
 
-static bool knows_map(struct settling *t, const struct member *m)
+static bool has_newest_map(struct convergence *t, const struct member *m)
 {
     for (uint32_t i = 1; i <= RING_NODES_MAX; i++)
-        if (!knows_row(t, m, RING_ROW_NODE, i)) return false;
+        if (!has_newest_row(t, m, RING_ROW_NODE, i)) return false;
     for (uint32_t g = 0; g < t->s->groups; g++)
-        if (!knows_row(t, m, RING_ROW_GROUP, g)) return false;
-    return knows_row(t, m, RING_ROW_SETTINGS, 0);
+        if (!has_newest_row(t, m, RING_ROW_GROUP, g)) return false;
+    return has_newest_row(t, m, RING_ROW_SETTINGS, 0);
 }
 
 /* Nobody has what is not its own, and who was removed has ended. */
-static bool member_settled(struct settling *t, struct member *m)
+static bool member_converged(struct convergence *t, struct member *m)
 {
     struct node_group_view v;
     if (m->damaged) return true;
     if (!m->id || state_of(t, m->id) == RING_NODE_FREE)
-        return UNSETTLED(t, "node %u has not joined", m->host + 1);
+        return NOT_CONVERGED(t, "node %u has not joined", m->host + 1);
     if (state_of(t, m->id) == RING_NODE_REMOVED)
-        return UNSETTLED(t, "node %u was removed, and is still there", m->host + 1);
+        return NOT_CONVERGED(t, "node %u was removed, and is still there", m->host + 1);
     if (state_of(t, m->id) != RING_NODE_SERVING && state_of(t, m->id) != RING_NODE_DRAINING)
-        return UNSETTLED(t, "node %u is there, the map says %s", m->host + 1,
+        return NOT_CONVERGED(t, "node %u is there, the map says %s", m->host + 1,
                          ring_node_state_name(state_of(t, m->id)));
-    if (!member_is_whole(m))
-        return UNSETTLED(t, "node %u has something that it cannot read", m->host + 1);
-    if (!knows_map(t, m)) return false;
+    if (!member_store_is_intact(m))
+        return NOT_CONVERGED(t, "node %u has something that it cannot read", m->host + 1);
+    if (!has_newest_map(t, m)) return false;
     for (uint32_t g = 0; g < t->s->groups; g++) {
-        const struct paxos_config *c = members_config(t->s, g, NULL);
+        const struct paxos_config *c = members_newest_config(t->s, g, NULL);
         bool member = false;
         if (!node_group(m->node, g, &v)) continue;
         for (int i = 0; c && i < c->count; i++) member |= c->member[i].replica == v.replica;
         if (!member)
-            return UNSETTLED(t, "node %u has still replica %u of group %u, which is no member",
+            return NOT_CONVERGED(t, "node %u has still replica %u of group %u, which is no member",
                              m->host + 1, v.replica, g);
     }
     return true;
 }
 
 /* Everybody is where the map wants it, and has everything. */
-bool members_settled(struct sim *s, char *why, size_t size)
+bool members_converged(struct sim *s, char *why, size_t size)
 {
-    struct settling t = {.s = s, .map = members_map(s), .why = why, .size = size};
+    struct convergence t = {.s = s, .map = members_newest_map(s), .why = why, .size = size};
     struct ring_row row;
-    if (!t.map) return UNSETTLED(&t, "no map of the cluster was agreed");
+    if (!t.map) return NOT_CONVERGED(&t, "no map of the cluster was agreed");
     (void)node_ring_row(t.map, RING_ROW_SETTINGS, 0, &row);
     t.settings = row.settings;
     count_serving(&t);
     for (uint32_t g = 0; g < s->groups; g++)
-        if (!group_settled(&t, g)) return false;
+        if (!group_converged(&t, g)) return false;
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (s->member[i].state == MEMBER_UP && !member_settled(&t, &s->member[i])) return false;
-    return t.slots == SLOT_COUNT ? true : UNSETTLED(&t, "%u slots are somebody's", t.slots);
+        if (s->member[i].state == MEMBER_UP && !member_converged(&t, &s->member[i])) return false;
+    return t.slots == SLOT_COUNT ? true : NOT_CONVERGED(&t, "%u slots are somebody's", t.slots);
 }

@@ -43,13 +43,13 @@ struct visit {
     uint32_t *number, *low; /* [node]; number 0: not met yet */
     size_t *next;           /* [node]: the edge to follow next */
     uint32_t *open, *path;  /* met, and of no component yet; from the root to here */
-    uint32_t opens, depth, met;
+    uint32_t opens, depth, visited;
     bool cyclic;
 };
 
 static void visit_enter(struct visit *v, uint32_t node)
 {
-    v->number[node] = v->low[node] = ++v->met;
+    v->number[node] = v->low[node] = ++v->visited;
     v->next[node] = v->g->start[node];
     v->open[v->opens++] = node;
     v->path[v->depth++] = node;
@@ -92,19 +92,19 @@ static void visit_from(struct visit *v, uint32_t root)
 
 bool graph_components(struct graph *g)
 {
-    size_t room = (g->nodes + 1) * sizeof(uint32_t);
+    size_t bytes = (g->nodes + 1) * sizeof(uint32_t);
     ASSERT(!g->start);
     edges_sort(g);
-    g->component = mem_zalloc(room);
+    g->component = mem_zalloc(bytes);
     struct visit v = {.g = g,
-                      .number = mem_zalloc(room),
-                      .low = mem_alloc(room),
+                      .number = mem_zalloc(bytes),
+                      .low = mem_alloc(bytes),
                       .next = mem_alloc((g->nodes + 1) * sizeof(size_t)),
-                      .open = mem_alloc(room),
-                      .path = mem_alloc(room)};
+                      .open = mem_alloc(bytes),
+                      .path = mem_alloc(bytes)};
     for (uint32_t n = 0; n < g->nodes; n++)
         if (!v.number[n]) visit_from(&v, n);
-    ASSERT(v.opens == 0 && v.met == g->nodes);
+    ASSERT(v.opens == 0 && v.visited == g->nodes);
     mem_free(v.number), mem_free(v.low), mem_free(v.next), mem_free(v.open), mem_free(v.path);
     return v.cyclic;
 }
@@ -121,7 +121,7 @@ struct search {
 };
 
 /* The length of the shortest way, if it is below `bound`; else 0. Breadth first. */
-static uint32_t search_way(struct search *s, uint32_t from, uint32_t to, uint32_t bound)
+static uint32_t search_path(struct search *s, uint32_t from, uint32_t to, uint32_t bound)
 {
     const struct graph *g = s->g;
     uint32_t head = 0, tail = 0;
@@ -146,12 +146,12 @@ static uint32_t search_way(struct search *s, uint32_t from, uint32_t to, uint32_
 }
 
 /* The edge `first`, and the way back that was just found. */
-static void cycle_take(const struct search *s, const struct graph_edge *first, uint32_t way,
+static void cycle_take(const struct search *s, const struct graph_edge *first, uint32_t path_length,
                        struct graph_edge *cycle)
 {
     uint32_t node = first->from;
     cycle[0] = *first;
-    for (uint32_t i = way; i > 0; i--) {
+    for (uint32_t i = path_length; i > 0; i--) {
         cycle[i] = s->g->edge[s->by[node]];
         node = cycle[i].from;
     }
@@ -161,21 +161,21 @@ static void cycle_take(const struct search *s, const struct graph_edge *first, u
 uint32_t graph_shortest_cycle(const struct graph *g, unsigned first, unsigned rest,
                               struct graph_edge *cycle)
 {
-    size_t room = (g->nodes + 1) * sizeof(uint32_t);
+    size_t bytes = (g->nodes + 1) * sizeof(uint32_t);
     uint32_t best = g->nodes + 1;
     struct search s = {.g = g,
                        .rest = rest,
-                       .seen = mem_zalloc(room),
-                       .length = mem_alloc(room),
-                       .queue = mem_alloc(room),
+                       .seen = mem_zalloc(bytes),
+                       .length = mem_alloc(bytes),
+                       .queue = mem_alloc(bytes),
                        .by = mem_alloc((g->nodes + 1) * sizeof(size_t))};
     for (size_t i = 0; i < g->edges; i++) {
         const struct graph_edge *e = &g->edge[i];
         if (!(e->kind & first) || g->component[e->from] != g->component[e->to]) continue;
-        uint32_t way = search_way(&s, e->to, e->from, best - 1);
-        if (!way) continue;
-        best = way + 1;
-        cycle_take(&s, e, way, cycle);
+        uint32_t path_length = search_path(&s, e->to, e->from, best - 1);
+        if (!path_length) continue;
+        best = path_length + 1;
+        cycle_take(&s, e, path_length, cycle);
     }
     mem_free(s.seen), mem_free(s.length), mem_free(s.queue), mem_free(s.by);
     return best <= g->nodes ? best : 0;

@@ -28,13 +28,13 @@ size_t history_call(struct history *h, struct history_op op)
 }
 
 void history_return(struct history *h, size_t index, enum history_outcome outcome, bool nil,
-                    int64_t answer)
+                    int64_t result)
 {
     struct history_op *op = &h->op[index];
     ASSERT(index < h->count && op->outcome == HISTORY_UNKNOWN && op->ret == HISTORY_PENDING);
     op->outcome = (uint8_t)outcome;
     op->nil = nil;
-    op->answer = answer;
+    op->result = result;
     if (outcome != HISTORY_UNKNOWN) op->ret = ++h->time;
 }
 
@@ -56,7 +56,7 @@ bool history_check(const struct history *h, struct buf *why, bool *hard)
     for (size_t i = 0; i < h->count; i++) {
         const struct history_op *op = &h->op[i];
         char argument[24], expected[24], result[24];
-        if (op->outcome == HISTORY_REFUSED) continue;
+        if (op->outcome == HISTORY_REJECTED) continue;
         struct check_op to = {.key = bytes_str(h->name[op->object]),
                               .client = op->client,
                               .kind = check_kinds[op->kind],
@@ -65,7 +65,7 @@ bool history_check(const struct history *h, struct buf *why, bool *hard)
                               .ret = op->ret};
         to.argument = number_text(argument, op->arg);
         to.expected = number_text(expected, op->expect);
-        to.result = op->nil ? CHECK_NIL : number_text(result, op->answer);
+        to.result = op->nil ? CHECK_NIL : number_text(result, op->result);
         bool added = check_add(check, &to);
         ASSERT(added);
     }

@@ -27,7 +27,7 @@ enum history_kind {
 enum history_outcome {
     HISTORY_UNKNOWN, /* no answer: it may have been done, at any time after the call, or never */
     HISTORY_DONE,
-    HISTORY_REFUSED, /* said to be not done */
+    HISTORY_REJECTED, /* said to be not done */
 };
 
 struct history_op {
@@ -35,7 +35,7 @@ struct history_op {
     uint8_t kind, outcome;
     bool nil; /* the answer was nil */
     int64_t arg, expect;
-    int64_t answer;
+    int64_t result;
     uint64_t call, ret;
 };
 
@@ -50,7 +50,7 @@ void history_deinit(struct history *h);
 /* Returns the op's index. */
 size_t history_call(struct history *h, struct history_op op);
 void history_return(struct history *h, size_t index, enum history_outcome outcome, bool nil,
-                    int64_t answer);
+                    int64_t result);
 
 struct buf;
 /* True: for each object there is an order of its ops, each between its call and its return, in

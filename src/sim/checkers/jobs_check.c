@@ -32,11 +32,11 @@ static void plan_source(struct jobs_plan *p)
                  SUMS "function map(key, value, emit, type) "
                       "if key:sub(1, 1) == '%c' then error('planted') end "
                       "emit(type, 1) emit(key:sub(1, 1), #key) end",
-                 p->kind == JOBS_CHOKES ? p->chokes : '*');
+                 p->kind == JOBS_FAILING ? p->failing_letter : '*');
     }
 }
 
-uint32_t jobs_plan_words(struct jobs_plan *p, const char *word[JOBS_WORDS_MAX])
+uint32_t jobs_plan_args(struct jobs_plan *p, const char *word[JOBS_ARGS_MAX])
 {
     static const char *const query[][7] = {
         [JOBS_COUNT] = {"MAP", "COUNT"},
@@ -44,7 +44,7 @@ uint32_t jobs_plan_words(struct jobs_plan *p, const char *word[JOBS_WORDS_MAX])
         [JOBS_GROUP] = {"MAP", "GROUP", "COUNT", "BY", "PART", "1"},
         [JOBS_BANK] = {"MAP", "LUA"},
         [JOBS_WORDS] = {"MAP", "LUA"},
-        [JOBS_CHOKES] = {"MAP", "LUA"},
+        [JOBS_FAILING] = {"MAP", "LUA"},
         [JOBS_TASKS] = {"TASKS"},
     };
     uint32_t count = 0;
@@ -69,7 +69,7 @@ struct record {
 
 static bool record_next(struct reader *r, struct record *out)
 {
-    if (!reader_left(r)) return false;
+    if (!reader_remaining(r)) return false;
     out->key = reader_blob(r);
     out->type = reader_blob(r);
     out->value = reader_blob(r);
@@ -182,7 +182,7 @@ bool jobs_expected(const struct jobs_plan *p, const struct jobs_records *r, stru
     }
     while (p->kind != JOBS_TASKS && record_next(&all, &record)) {
         if (bytes_equal(record.type, BYTES("stream"))) continue; /* jobs leave them out */
-        if (p->kind == JOBS_CHOKES && record.key.data[0] == (uint8_t)p->chokes) return false;
+        if (p->kind == JOBS_FAILING && record.key.data[0] == (uint8_t)p->failing_letter) return false;
         count_record(p, &record, rows);
     }
     return true;
@@ -216,13 +216,13 @@ static bool has(struct bytes text, const char *word)
     return memmem(text.data, text.size, word, strlen(word)) != NULL;
 }
 
-bool jobs_may_fail(uint32_t world, struct bytes reason)
+bool jobs_may_fail(uint32_t conditions, struct bytes reason)
 {
     static const struct {
-        uint32_t world; /* any of these is enough */
+        uint32_t conditions; /* any of these is enough */
         const char *text;
     } may[] = {
-        {JOBS_CHOKED, "planted"},
+        {JOBS_HIT_FAILING_KEY, "planted"},
         {JOBS_FAULTS | JOBS_DROPPED, "no node has the job's snapshot any more"},
         {JOBS_FAULTS | JOBS_DROPPED, "there is no snapshot of that id (any more)"},
         {JOBS_FAULTS, "the snapshot's row could not be read"},
@@ -239,6 +239,6 @@ bool jobs_may_fail(uint32_t world, struct bytes reason)
         {JOBS_FAULTS, "OOM"},
     };
     for (size_t i = 0; i < sizeof may / sizeof *may; i++)
-        if ((may[i].world & world) && has(reason, may[i].text)) return true;
+        if ((may[i].conditions & conditions) && has(reason, may[i].text)) return true;
     return false;
 }

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 
 #define JOBS_TEXT_MAX  40 /* of a key or a value of a result */
-#define JOBS_WORDS_MAX 10
+#define JOBS_ARGS_MAX 10
 
 enum jobs_kind {
     JOBS_COUNT,  /* MAP COUNT */
@@ -14,7 +14,7 @@ enum jobs_kind {
     JOBS_GROUP,  /* MAP GROUP COUNT, by the first part of the key */
     JOBS_BANK,   /* Lua: what the bank has (sim/workloads/bank.h), pair by pair */
     JOBS_WORDS,  /* Lua with combine and reduce: types counted, sizes of keys by first letter */
-    JOBS_CHOKES, /* the same, but an error where a key begins with a certain letter */
+    JOBS_FAILING, /* the same, but an error where a key begins with a certain letter */
     JOBS_TASKS,  /* TASKS n: numbers summed by their remainder */
     JOBS_KINDS
 };
@@ -22,12 +22,12 @@ enum jobs_kind {
 struct jobs_plan {
     enum jobs_kind kind;
     uint32_t tasks;   /* TASKS */
-    char chokes;      /* CHOKES */
+    char failing_letter;      /* CHOKES */
     char number[12];  /* room for what jobs_plan_words writes */
     char source[400]; /* likewise */
 };
 /* The words that say it in JOB SUBMIT, after the name; borrowed from the plan. Returns how many. */
-uint32_t jobs_plan_words(struct jobs_plan *p, const char *word[JOBS_WORDS_MAX]);
+uint32_t jobs_plan_args(struct jobs_plan *p, const char *word[JOBS_ARGS_MAX]);
 static inline bool jobs_is_lua(const struct jobs_plan *p)
 {
     return p->kind >= JOBS_BANK;
@@ -64,7 +64,7 @@ bool jobs_rows_equal(const struct jobs_rows *got, const struct jobs_rows *expect
 /* What there was that may make a job fail. */
 #define JOBS_FAULTS  1u /* nodes may have been lost, leaders missing, holds too long */
 #define JOBS_DROPPED 2u /* its snapshot was dropped meanwhile */
-#define JOBS_CHOKED  4u /* it may have met what it chokes on */
-bool jobs_may_fail(uint32_t world, struct bytes reason);
+#define JOBS_HIT_FAILING_KEY  4u /* it may have met what it chokes on */
+bool jobs_may_fail(uint32_t conditions, struct bytes reason);
 
 #endif

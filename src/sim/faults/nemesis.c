@@ -13,7 +13,7 @@ enum fault_family {
     FAMILY_NET = 2,
     FAMILY_DISK = 4,
     FAMILY_CLOCK = 8,
-    FAMILY_RING = 16
+    FAMILY_MEMBERSHIP = 16
 };
 
 struct fault_kind {
@@ -22,7 +22,7 @@ struct fault_kind {
     uint32_t chance_ppm;  /* that a seed has it */
     uint32_t interval_ms; /* mean; a seed draws a third to three times as much */
     uint32_t nodes_min;
-    void (*strike)(struct nemesis *n);
+    void (*inject)(struct nemesis *n);
 };
 
 /* ---- tasks ---- */
@@ -69,28 +69,28 @@ struct member *nemesis_leader(struct nemesis *n)
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct node_group_view v;
         struct member *m = &s->member[i];
-        if (m->state == MEMBER_UP && node_group(m->node, group, &v) && v.leads) return m;
+        if (m->state == MEMBER_UP && node_group(m->node, group, &v) && v.is_leader) return m;
     }
     return any_up(n);
 }
 
 /* ---- crashes ---- */
 
-static bool room_is_low(const struct member *m)
+static bool disk_is_full(const struct member *m)
 {
     return world_disk(m->s->w, m->host)->taken > 0;
 }
 
 /* From now on blocking writes are whole again. */
-static void cut_ends_soon(struct task *t)
+static void write_crashes_end(struct task *t)
 {
-    world_disk(t->n->s->w, t->a)->cut_ppm = 0;
+    world_disk(t->n->s->w, t->a)->crash_in_write_ppm = 0;
 }
 
 /* Some write of its store, if there is one before it is started anew. */
-static void store_fails(struct nemesis *n, struct member *m)
+static void arm_store_failure(struct nemesis *n, struct member *m)
 {
-    m->shim.fail_ppm = (uint32_t)draw(n, 100000, 1000000);
+    m->engine.fail_ppm = (uint32_t)draw(n, 100000, 1000000);
 }
 
 static void restart(struct task *t)
@@ -102,26 +102,26 @@ static void restart(struct task *t)
 
     n->restart[t->a] = false;
     if (m->state != MEMBER_DOWN) return;
-    m->excused = false;
+    m->may_exit = false;
     disk->error_ppm = 0;
-    disk->cut_ppm = 0;
-    m->shim.fail_ppm = 0;
-    if (!s->calm && n->habit[FAULT_STORE_ERROR].mean_ns && draw(n, 0, 3) == 0) store_fails(n, m);
-    if (!s->calm && n->habit[FAULT_RECOVERY].mean_ns && draw(n, 0, 3) == 0) {
-        disk->cut_ppm = (uint32_t)draw(n, 1, 500000);
-        nemesis_after(n, draw_ms(n, 0, 400), cut_ends_soon, m->host, 0, 0);
+    disk->crash_in_write_ppm = 0;
+    m->engine.fail_ppm = 0;
+    if (!s->faults_ended && n->schedule[FAULT_STORE_ERROR].mean_ns && draw(n, 0, 3) == 0) arm_store_failure(n, m);
+    if (!s->faults_ended && n->schedule[FAULT_CRASH_IN_RECOVERY].mean_ns && draw(n, 0, 3) == 0) {
+        disk->crash_in_write_ppm = (uint32_t)draw(n, 1, 500000);
+        nemesis_after(n, draw_ms(n, 0, 400), write_crashes_end, m->host, 0, 0);
     }
     if (member_start(m)) return;
-    if (m->cut) {
+    if (m->killed_in_write) {
         SIM_COUNT(s, crash_in_recovery);
-    } else if (m->excused) {
-        world_say(s->w, m->host, "is started again");
+    } else if (m->may_exit) {
+        world_log(s->w, m->host, "is started again");
     } else if (m->damaged) {
         SIM_COUNT(s, refused_starts);
         m->state = MEMBER_LOST;
         return;
-    } else if (!room_is_low(m)) {
-        sim_fail(s, SIM_ENDED, "node %u does not start: %s", m->host + 1, m->last_words);
+    } else if (!disk_is_full(m)) {
+        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u does not start: %s", m->host + 1, m->exit_message);
         return;
     }
     nemesis_restart(n, m, draw_ms(n, 1, 300));
@@ -131,18 +131,18 @@ void nemesis_restart(struct nemesis *n, struct member *m, uint64_t delay)
 {
     if (n->restart[m->host]) return;
     n->restart[m->host] = true;
-    if (n->s->calm && delay > 10 * MILLISECOND) delay = 10 * MILLISECOND;
+    if (n->s->faults_ended && delay > 10 * MILLISECOND) delay = 10 * MILLISECOND;
     nemesis_after(n, delay, restart, m->host, 0, 0);
 }
 
 /* A node ended by itself. With damage on its disk that nothing else explains it noticed later than
  * at its start; a disk that also fails to write is no reason to give it up. */
-void nemesis_node_down(struct nemesis *n, struct member *m)
+void nemesis_on_node_exit(struct nemesis *n, struct member *m)
 {
-    bool past = strstr(m->last_words, "starts again, and waits"),
-         spared = strstr(m->last_words, "set aside");
-    if (spared && n->s->elastic) member_wipe(m);
-    if (m->damaged && !past && !m->cut && !m->excused)
+    bool rolled_back = strstr(m->exit_message, "starts again, and waits"),
+         quarantined = strstr(m->exit_message, "set aside");
+    if (quarantined && n->s->elastic) member_wipe(m);
+    if (m->damaged && !rolled_back && !m->killed_in_write && !m->may_exit)
         m->state = MEMBER_LOST;
     else
         nemesis_restart(n, m, duration(n));
@@ -155,20 +155,20 @@ static void kill(struct nemesis *n, struct member *m, enum world_death how)
     nemesis_restart(n, m, duration(n));
 }
 
-static void strike_crash(struct nemesis *n)
+static void inject_crash(struct nemesis *n)
 {
     SIM_COUNT(n->s, crash);
     kill(n, draw(n, 0, 2) ? nemesis_leader(n) : any_up(n), WORLD_EXIT);
 }
 
-static void strike_crash_all(struct nemesis *n)
+static void inject_crash_all(struct nemesis *n)
 {
     SIM_COUNT(n->s, crash_all);
     enum world_death how = draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT;
     for (uint32_t i = 0; i < n->s->nodes; i++) kill(n, &n->s->member[i], how);
 }
 
-static void strike_power(struct nemesis *n)
+static void inject_power(struct nemesis *n)
 {
     SIM_COUNT(n->s, power_loss);
     kill(n, any_up(n), WORLD_POWER);
@@ -178,12 +178,12 @@ static void strike_power(struct nemesis *n)
 static void crash_now(struct task *t)
 {
     struct member *m = &t->n->s->member[t->a];
-    if (t->n->s->calm || m->state != MEMBER_UP || m->lives != t->b) return;
+    if (t->n->s->faults_ended || m->state != MEMBER_UP || m->start_count != t->b) return;
     SIM_COUNT(t->n->s, crash_in_recovery);
     kill(t->n, m, t->c ? WORLD_POWER : WORLD_EXIT);
 }
 
-static void strike_recovery(struct nemesis *n)
+static void inject_crash_in_recovery(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m) return;
@@ -191,47 +191,47 @@ static void strike_recovery(struct nemesis *n)
     /* its next life, and the one after it, are short */
     uint64_t at = draw_ms(n, 1, 400);
     for (uint32_t life = 1; life <= 3; life++) {
-        nemesis_after(n, at, crash_now, m->host, m->lives + life, (uint32_t)draw(n, 0, 1));
+        nemesis_after(n, at, crash_now, m->host, m->start_count + life, (uint32_t)draw(n, 0, 1));
         at += draw_ms(n, 0, 300);
     }
 }
 
-static void stopped(struct task *t)
+static void poll_graceful_stop(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *m = &n->s->member[t->a];
-    if (m->state != MEMBER_UP || m->lives != t->b) return;
+    if (m->state != MEMBER_UP || m->start_count != t->b) return;
     world_enter(n->s->w, m->host);
     bool done = node_stop(m->node);
     bool dead = world_dead(n->s->w, m->host);
     world_leave(n->s->w, m->host);
     if (dead) {
         member_died(n->s, m->host);
-    } else if (done || t->c == 0 || n->s->calm) {
+    } else if (done || t->c == 0 || n->s->faults_ended) {
         kill(n, m, WORLD_EXIT);
     } else {
-        nemesis_after(n, 5 * MILLISECOND, stopped, t->a, t->b, t->c - 1);
+        nemesis_after(n, 5 * MILLISECOND, poll_graceful_stop, t->a, t->b, t->c - 1);
     }
 }
 
-void nemesis_node_again(struct nemesis *n, struct member *m)
+void nemesis_graceful_restart(struct nemesis *n, struct member *m)
 {
     if (m->stopping) return;
     m->stopping = true;
-    nemesis_after(n, 0, stopped, m->host, m->lives, 600);
+    nemesis_after(n, 0, poll_graceful_stop, m->host, m->start_count, 600);
 }
 
-static void strike_stop(struct nemesis *n)
+static void inject_stop(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m || m->stopping) return;
     SIM_COUNT(n->s, stop);
-    nemesis_node_again(n, m);
+    nemesis_graceful_restart(n, m);
 }
 
 /* ---- time ---- */
 
-static void strike_pause(struct nemesis *n)
+static void inject_pause(struct nemesis *n)
 {
     struct member *m = draw(n, 0, 1) ? nemesis_leader(n) : any_up(n);
     if (!m) return;
@@ -239,7 +239,7 @@ static void strike_pause(struct nemesis *n)
     world_pause(n->s->w, m->host, draw_ms(n, 1, 300));
 }
 
-static void strike_wall(struct nemesis *n)
+static void inject_wall_clock_jump(struct nemesis *n)
 {
     SIM_COUNT(n->s, wall_jump);
     int64_t ms = (int64_t)draw(n, 0, 20000000) - 10000000;
@@ -249,13 +249,13 @@ static void strike_wall(struct nemesis *n)
 
 static void clock_rate(struct nemesis *n, uint32_t host, int32_t ppm)
 {
-    world_say(n->s->w, host, "clock at %+d ppm", ppm);
+    world_log(n->s->w, host, "clock at %+d ppm", ppm);
     world_set_rate(n->s->w, host, ppm);
 }
 
 /* One clock drifts anywhere within the bound; or a leader's is as slow as may be and all others as
  * fast. */
-static void strike_rate(struct nemesis *n)
+static void inject_clock_drift(struct nemesis *n)
 {
     struct sim *s = n->s;
     int32_t most = s->drift_ppm;
@@ -274,7 +274,7 @@ static void stall_ends(struct task *t)
     world_cpu(t->n->s->w, t->a)->stall_ppm = 0;
 }
 
-static void strike_stall(struct nemesis *n)
+static void inject_stall(struct nemesis *n)
 {
     struct member *m = draw(n, 0, 1) ? nemesis_leader(n) : any_up(n);
     if (!m) return;
@@ -287,28 +287,28 @@ static void strike_stall(struct nemesis *n)
 
 /* ---- network ---- */
 
-void nemesis_cut(struct nemesis *n, uint32_t from, uint32_t to)
+void nemesis_block_link(struct nemesis *n, uint32_t from, uint32_t to)
 {
     if (from == to) return;
-    if (n->cuts[from][to]++ == 0) world_block(n->s->w, from, to, true);
+    if (n->block_count[from][to]++ == 0) world_block(n->s->w, from, to, true);
 }
 
-void nemesis_uncut(struct nemesis *n, uint32_t from, uint32_t to)
+void nemesis_unblock_link(struct nemesis *n, uint32_t from, uint32_t to)
 {
     if (from == to) return;
-    ASSERT(n->cuts[from][to] > 0);
-    if (--n->cuts[from][to] == 0) world_block(n->s->w, from, to, false);
+    ASSERT(n->block_count[from][to] > 0);
+    if (--n->block_count[from][to] == 0) world_block(n->s->w, from, to, false);
 }
 
-static void cut_ends(struct task *t)
+static void link_block_ends(struct task *t)
 {
-    nemesis_uncut(t->n, t->a, t->b);
+    nemesis_unblock_link(t->n, t->a, t->b);
 }
 
-void nemesis_cut_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t time)
+void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t time)
 {
-    nemesis_cut(n, from, to);
-    nemesis_after(n, time, cut_ends, from, to, 0);
+    nemesis_block_link(n, from, to);
+    nemesis_after(n, time, link_block_ends, from, to, 0);
 }
 
 /* Long enough, mostly, for the others to elect somebody, and often short enough for the old
@@ -322,7 +322,7 @@ uint64_t nemesis_election_time(struct nemesis *n)
 /* Between two sets of nodes; one_way: 0 both ways, 1 from the first set, 2 to it. */
 static void partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, uint64_t time)
 {
-    world_say(n->s->w, n->s->clients_host, "partition of %x, %s, for %u ms", first,
+    world_log(n->s->w, n->s->clients_host, "partition of %x, %s, for %u ms", first,
               one_way == 0   ? "both ways"
               : one_way == 1 ? "not heard"
                              : "deaf",
@@ -330,8 +330,8 @@ static void partition_for(struct nemesis *n, uint32_t first, uint32_t one_way, u
     for (uint32_t i = 0; i < n->s->nodes; i++)
         for (uint32_t j = 0; j < n->s->nodes; j++) {
             if (!(first >> i & 1) || (first >> j & 1)) continue;
-            if (one_way != 2) nemesis_cut_for(n, i, j, time);
-            if (one_way != 1) nemesis_cut_for(n, j, i, time);
+            if (one_way != 2) nemesis_block_link_for(n, i, j, time);
+            if (one_way != 1) nemesis_block_link_for(n, j, i, time);
         }
 }
 
@@ -340,76 +340,76 @@ static void partition(struct nemesis *n, uint32_t first, uint32_t one_way)
     partition_for(n, first, one_way, draw(n, 0, 1) ? duration(n) : nemesis_election_time(n));
 }
 
-static void strike_partition(struct nemesis *n)
+static void inject_partition(struct nemesis *n)
 {
     SIM_COUNT(n->s, partition);
     if (draw(n, 0, 3) == 0 &&
         n->s->nodes >= 3) { /* one link cut: a bridge of three, or a hole in a ring */
         uint32_t i = (uint32_t)draw(n, 0, n->s->nodes - 1), j = (i + 1) % n->s->nodes;
         uint64_t time = duration(n);
-        nemesis_cut_for(n, i, j, time);
-        nemesis_cut_for(n, j, i, time);
+        nemesis_block_link_for(n, i, j, time);
+        nemesis_block_link_for(n, j, i, time);
         return;
     }
     partition(n, (uint32_t)draw(n, 1, (1u << n->s->nodes) - 2), 0);
 }
 
-static void strike_one_way(struct nemesis *n)
+static void inject_one_way(struct nemesis *n)
 {
     SIM_COUNT(n->s, one_way);
     partition(n, (uint32_t)draw(n, 1, (1u << n->s->nodes) - 2), (uint32_t)draw(n, 1, 2));
 }
 
 /* Is there a partition already? Then one more makes no new situation, only a longer outage. */
-bool nemesis_is_cut(const struct nemesis *n)
+bool nemesis_has_partition(const struct nemesis *n)
 {
     for (uint32_t i = 0; i < n->s->nodes; i++)
         for (uint32_t j = 0; j < n->s->nodes; j++)
-            if (n->cuts[i][j]) return true;
+            if (n->block_count[i][j]) return true;
     return false;
 }
 
-static void strike_isolate_leader(struct nemesis *n)
+static void inject_isolate_leader(struct nemesis *n)
 {
     struct member *m = nemesis_leader(n);
-    if (!m || nemesis_is_cut(n)) return;
+    if (!m || nemesis_has_partition(n)) return;
     SIM_COUNT(n->s, isolate_leader);
     partition_for(n, 1u << m->host, (uint32_t)draw(n, 0, 2), nemesis_election_time(n));
 }
 
 /* Links go one by one and come back in another order. */
-static void strike_swizzle(struct nemesis *n)
+static void inject_swizzle(struct nemesis *n)
 {
     SIM_COUNT(n->s, swizzle);
     uint64_t span = duration(n);
     for (uint32_t i = 0; i < n->s->nodes; i++)
         for (uint32_t j = 0; j < n->s->nodes; j++)
-            if (i != j && draw(n, 0, 1)) nemesis_cut_for(n, i, j, draw(n, 1, span));
+            if (i != j && draw(n, 0, 1)) nemesis_block_link_for(n, i, j, draw(n, 1, span));
 }
 
 /* Longer than any lease. Half of the time what the others would say on waking is held back too. */
-static void strike_pause_long(struct nemesis *n)
+static void inject_pause_long(struct nemesis *n)
 {
     struct member *m = draw(n, 0, 3) ? nemesis_leader(n) : any_up(n);
     if (!m) return;
     SIM_COUNT(n->s, pause_long);
     uint64_t time = nemesis_election_time(n);
     world_pause(n->s->w, m->host, time);
-    if (n->s->nodes > 1 && !nemesis_is_cut(n) && draw(n, 0, 1))
+    if (n->s->nodes > 1 && !nemesis_has_partition(n) && draw(n, 0, 1))
         partition_for(n, 1u << m->host, 0, time + draw_ms(n, 1, 500));
 }
 
-static void strike_client_cut(struct nemesis *n)
+static void inject_client_partition(struct nemesis *n)
 {
     uint32_t node = (uint32_t)draw(n, 0, n->s->nodes - 1), clients = n->s->clients_host;
     uint64_t time = duration(n);
     SIM_COUNT(n->s, client_cut);
-    if (draw(n, 0, 2)) nemesis_cut_for(n, node, clients, time);
-    if (draw(n, 0, 2)) nemesis_cut_for(n, clients, node, time);
+    if (draw(n, 0, 2)) nemesis_block_link_for(n, node, clients, time);
+    if (draw(n, 0, 2)) nemesis_block_link_for(n, clients, node, time);
 }
 
 /* As it is where no fault is; clients are near. */
-static void link_calm(struct sim *s, uint32_t from, uint32_t to)
+static void link_reset(struct sim *s, uint32_t from, uint32_t to)
 {
     struct world_link *l = world_link(s->w, from, to);
     bool far = from < s->nodes && to < s->nodes;
@@ -420,10 +420,10 @@ static void link_calm(struct sim *s, uint32_t from, uint32_t to)
 
 static void link_ends(struct task *t)
 {
-    link_calm(t->n->s, t->a, t->b);
+    link_reset(t->n->s, t->a, t->b);
 }
 
-static void strike_slow_link(struct nemesis *n)
+static void inject_slow_link(struct nemesis *n)
 {
     uint32_t i = (uint32_t)draw(n, 0, n->s->nodes - 1),
              j = (uint32_t)draw(n, 0, n->s->clients_host);
@@ -439,10 +439,10 @@ static void strike_slow_link(struct nemesis *n)
 static void frames_end(struct task *t)
 {
     struct world_link *l = world_link(t->n->s->w, t->a, t->b);
-    l->drop_ppm = l->double_ppm = l->delay_ppm = 0;
+    l->drop_ppm = l->duplicate_ppm = l->delay_ppm = 0;
 }
 
-static void strike_frames(struct nemesis *n)
+static void inject_frame_faults(struct nemesis *n)
 {
     SIM_COUNT(n->s, frame_storm);
     uint64_t time = duration(n);
@@ -454,14 +454,14 @@ static void strike_frames(struct nemesis *n)
             struct world_link *l = world_link(n->s->w, i, j);
             if (i == j || draw(n, 0, 2) == 0) continue;
             l->drop_ppm = drop;
-            l->double_ppm = twice;
+            l->duplicate_ppm = twice;
             l->delay_ppm = late;
             l->delay_ns = draw_ms(n, 1, draw(n, 0, 3) ? 20 : 1000);
             nemesis_after(n, time, frames_end, i, j, 0);
         }
 }
 
-static void strike_reset(struct nemesis *n)
+static void inject_reset(struct nemesis *n)
 {
     SIM_COUNT(n->s, reset);
     for (uint64_t i = draw(n, 1, 4); i > 0; i--) world_reset_one(n->s->w);
@@ -474,7 +474,7 @@ static void disk_resumes(struct task *t)
     world_disk_resume(t->n->s->w, t->a);
 }
 
-static void strike_disk_stall(struct nemesis *n)
+static void inject_disk_stall(struct nemesis *n)
 {
     struct member *m = draw(n, 0, 1) ? nemesis_leader(n) : any_up(n);
     if (!m) return;
@@ -483,7 +483,7 @@ static void strike_disk_stall(struct nemesis *n)
     nemesis_after(n, duration(n), disk_resumes, m->host, 0, 0);
 }
 
-static void disk_calm(struct sim *s, uint32_t host)
+static void disk_reset_latency(struct sim *s, uint32_t host)
 {
     world_disk(s->w, host)->write_ns = s->write_ns;
     world_disk(s->w, host)->write_jitter_ns = 2 * s->write_ns;
@@ -491,10 +491,10 @@ static void disk_calm(struct sim *s, uint32_t host)
 
 static void disk_fast(struct task *t)
 {
-    disk_calm(t->n->s, t->a);
+    disk_reset_latency(t->n->s, t->a);
 }
 
-static void strike_disk_slow(struct nemesis *n)
+static void inject_disk_slow(struct nemesis *n)
 {
     uint32_t host = (uint32_t)draw(n, 0, n->s->nodes - 1);
     SIM_COUNT(n->s, disk_slow);
@@ -504,66 +504,66 @@ static void strike_disk_slow(struct nemesis *n)
     nemesis_after(n, duration(n), disk_fast, host, 0, 0);
 }
 
-static void strike_disk_error(struct nemesis *n)
+static void inject_disk_error(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m) return;
     SIM_COUNT(n->s, disk_error);
-    m->excused = true;
+    m->may_exit = true;
     world_disk(n->s->w, m->host)->error_ppm = 1000000; /* until it is started anew */
 }
 
-static void disk_has_room(struct task *t)
+static void disk_full_ends(struct task *t)
 {
     world_disk(t->n->s->w, t->a)->taken = 0;
 }
 
-static void strike_disk_full(struct nemesis *n)
+static void inject_disk_full(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m) return;
     SIM_COUNT(n->s, disk_full);
     struct world_disk *d = world_disk(n->s->w, m->host);
-    int64_t room = io_room(world_io(n->s->w, m->host));
+    int64_t free_bytes = io_disk_free_bytes(world_io(n->s->w, m->host));
     uint64_t leave = draw(n, 0, 1) ? 0 : draw(n, 0, 2u << 20);
-    if (d->taken || room < (int64_t)leave) return;
-    d->taken = (uint64_t)room - leave + 1;
-    nemesis_after(n, duration(n), disk_has_room, m->host, 0, 0);
+    if (d->taken || free_bytes < (int64_t)leave) return;
+    d->taken = (uint64_t)free_bytes - leave + 1;
+    nemesis_after(n, duration(n), disk_full_ends, m->host, 0, 0);
 }
 
 static void ingest_ends(struct task *t)
 {
-    t->n->s->member[t->a].shim.full_ppm = 0;
+    t->n->s->member[t->a].engine.full_ppm = 0;
 }
 
-static void strike_ingest_full(struct nemesis *n)
+static void inject_ingest_full(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m) return;
-    m->shim.full_ppm = (uint32_t)draw(n, 100000, 1000000);
+    m->engine.full_ppm = (uint32_t)draw(n, 100000, 1000000);
     nemesis_after(n, duration(n), ingest_ends, m->host, 0, 0);
 }
 
-static void strike_store_error(struct nemesis *n)
+static void inject_store_error(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m) return;
     SIM_COUNT(n->s, store_error);
-    store_fails(n, m);
+    arm_store_failure(n, m);
 }
 
 static void misses_end(struct task *t)
 {
     struct member *m = &t->n->s->member[t->a];
-    if (m->state == MEMBER_UP) engine_mem_set_miss(m->shim.inner, 0, 1);
+    if (m->state == MEMBER_UP) engine_mem_set_miss(m->engine.inner, 0, 1);
 }
 
-static void strike_misses(struct nemesis *n)
+static void inject_cache_misses(struct nemesis *n)
 {
     struct member *m = draw(n, 0, 2) ? nemesis_leader(n) : any_up(n);
     if (!m) return;
     SIM_COUNT(n->s, miss_storm);
-    engine_mem_set_miss(m->shim.inner, (uint32_t)draw(n, 10000, 1000000), draw(n, 1, UINT32_MAX));
+    engine_mem_set_miss(m->engine.inner, (uint32_t)draw(n, 10000, 1000000), draw(n, 1, UINT32_MAX));
     nemesis_after(n, duration(n), misses_end, m->host, 0, 0);
 }
 
@@ -576,81 +576,81 @@ struct member *nemesis_victim(struct nemesis *n)
 
 /* It reads all of its store, which finds what no client asks for; in each life until all is well.
  */
-static void scrubbed(struct task *t)
+static void scrub_until_intact(struct task *t)
 {
     struct sim *s = t->n->s;
     struct member *m = &s->member[t->a];
-    if (member_is_whole(m)) return;
+    if (member_store_is_intact(m)) return;
     if (m->state == MEMBER_UP) {
         world_enter(s->w, m->host);
         node_scrub(m->node);
         world_leave(s->w, m->host);
     }
-    nemesis_after(t->n, SECOND, scrubbed, m->host, 0, 0);
+    nemesis_after(t->n, SECOND, scrub_until_intact, m->host, 0, 0);
 }
 
 /* The store has rows that it cannot read any more. Clients or the scrub meet them first. */
-static void strike_rot(struct nemesis *n)
+static void inject_store_corruption(struct nemesis *n)
 {
     uint8_t lo[2], hi[2];
     struct member *m = nemesis_victim(n);
     uint64_t from = draw(n, 0, 2) ? draw(n, 0, SLOT_COUNT - 1) : 0; /* the map is in slot 0 */
     be16_put(lo, (uint16_t)from);
     be16_put(hi, (uint16_t)draw(n, from + 1, SLOT_COUNT));
-    if (!m || !engine_mem_rot(m->disk, bytes_of(lo, 2), bytes_of(hi, 2))) return;
+    if (!m || !engine_mem_corrupt(m->disk, bytes_of(lo, 2), bytes_of(hi, 2))) return;
     SIM_COUNT(n->s, rot);
-    m->rotten = true;
-    nemesis_after(n, draw(n, 0, 1) ? draw_ms(n, 0, 500) : draw_ms(n, 2000, 8000), scrubbed, m->host,
+    m->store_corrupt = true;
+    nemesis_after(n, draw(n, 0, 1) ? draw_ms(n, 0, 500) : draw_ms(n, 2000, 8000), scrub_until_intact, m->host,
                   0, 0);
 }
 
-static void strike_damage(struct nemesis *n)
+static void inject_damage(struct nemesis *n)
 {
-    char what[100];
+    char description[100];
     struct member *m = nemesis_victim(n);
     if (!m) return;
     member_kill(m, WORLD_POWER);
-    if (world_damage(n->s->w, m->host, (enum world_damage)draw(n, 0, WORLD_DAMAGES - 1), what,
-                     sizeof what)) {
+    if (world_damage(n->s->w, m->host, (enum world_damage)draw(n, 0, WORLD_DAMAGES - 1), description,
+                     sizeof description)) {
         SIM_COUNT(n->s, damage);
         n->s->lost_ids |= 1ull << m->id;
         m->damaged = true;
-        world_say(n->s->w, m->host, "damage: %s", what);
+        world_log(n->s->w, m->host, "damage: %s", description);
     }
     nemesis_restart(n, m, duration(n));
 }
 
 /* A copy is made while it runs, some time before it is started anew; later it takes the place of
  * its disk. That loses as much as damage does, and is harder to see. */
-static void set_back(struct task *t)
+static void try_disk_rollback(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *m = &n->s->member[t->a];
-    bool may = !n->s->calm && member_may_go_back(m) && !m->damaged && members_may_lose(n->s, m);
-    if (!may && t->b && !n->s->calm) {
-        nemesis_after(n, draw_ms(n, 100, 500), set_back, t->a, t->b - 1, 0);
+    bool may = !n->s->faults_ended && member_may_roll_back(m) && !m->damaged && members_may_lose(n->s, m);
+    if (!may && t->b && !n->s->faults_ended) {
+        nemesis_after(n, draw_ms(n, 100, 500), try_disk_rollback, t->a, t->b - 1, 0);
         return;
     }
     if (!may) return;
     SIM_COUNT(n->s, set_back);
     member_kill(m, draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
-    member_set_back(m);
+    member_roll_back_disk(m);
     nemesis_restart(n, m, duration(n));
 }
 
-static void copied(struct task *t)
+static void crash_after_copy(struct task *t)
 {
     struct nemesis *n = t->n;
-    if (!n->s->calm) kill(n, &n->s->member[t->a], draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
+    if (!n->s->faults_ended) kill(n, &n->s->member[t->a], draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
 }
 
-static void strike_set_back(struct nemesis *n)
+static void inject_disk_rollback(struct nemesis *n)
 {
     struct member *m = nemesis_victim(n);
     if (!m) return;
-    member_copy(m);
-    nemesis_after(n, draw_ms(n, 0, 300), copied, m->host, 0, 0);
-    nemesis_after(n, draw_ms(n, 500, 4000), set_back, m->host, 10, 0);
+    member_save_disk(m);
+    nemesis_after(n, draw_ms(n, 0, 300), crash_after_copy, m->host, 0, 0);
+    nemesis_after(n, draw_ms(n, 500, 4000), try_disk_rollback, m->host, 10, 0);
 }
 
 /* ---- nodes that come and go ---- */
@@ -666,7 +666,7 @@ static struct member *any_of(struct nemesis *n, enum member_state state)
 }
 
 /* A spare one, or one that was removed before, which comes back with an empty disk. */
-static void strike_join(struct nemesis *n)
+static void inject_join(struct nemesis *n)
 {
     struct member *m = any_of(n, MEMBER_IDLE);
     if (!m) return;
@@ -678,17 +678,17 @@ static void strike_join(struct nemesis *n)
 
 /* Its disk is replaced, and whoever did that knows what to do: the node joins anew, while the
  * others may think it alive. */
-static void strike_wipe(struct nemesis *n)
+static void inject_wipe(struct nemesis *n)
 {
     struct member *m = nemesis_victim(n);
-    if (!m || n->s->founders + n->s->nodes == 2) return;
+    if (!m || n->s->initial_nodes + n->s->nodes == 2) return;
     SIM_COUNT(n->s, wipes);
     member_kill(m, draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
     member_wipe(m);
     nemesis_restart(n, m, duration(n));
 }
 
-static void strike_repair(struct nemesis *n)
+static void inject_replace_lost_node(struct nemesis *n)
 {
     struct member *m = any_of(n, MEMBER_LOST);
     if (!m) return;
@@ -698,65 +698,65 @@ static void strike_repair(struct nemesis *n)
 }
 
 /* Away for about as long as the others wait for it. */
-static void strike_missed(struct nemesis *n)
+static void inject_long_outage(struct nemesis *n)
 {
     struct member *m = any_up(n);
     if (!m) return;
     SIM_COUNT(n->s, missed);
     member_kill(m, draw(n, 0, 1) ? WORLD_POWER : WORLD_EXIT);
-    nemesis_restart(n, m, draw_ms(n, 2000, 3500 + n->s->knobs.grace_ms + 3000));
+    nemesis_restart(n, m, draw_ms(n, 2000, 3500 + n->s->knobs.dead_node_timeout_ms + 3000));
 }
 
 /* ---- the swarm ---- */
 
 static const struct fault_kind kinds[FAULTS] = {
-    [FAULT_CRASH] = {"crash", FAMILY_CRASH, 600000, 3000, 1, strike_crash},
-    [FAULT_CRASH_ALL] = {"crash-all", FAMILY_CRASH, 250000, 7000, 1, strike_crash_all},
-    [FAULT_POWER] = {"power", FAMILY_CRASH, 300000, 5000, 1, strike_power},
-    [FAULT_RECOVERY] = {"recovery", FAMILY_CRASH, 300000, 5000, 1, strike_recovery},
-    [FAULT_STOP] = {"stop", FAMILY_CRASH, 200000, 6000, 1, strike_stop},
-    [FAULT_PAUSE] = {"pause", FAMILY_CLOCK, 400000, 1500, 1, strike_pause},
-    [FAULT_PAUSE_LONG] = {"pause-long", FAMILY_CLOCK, 400000, 2500, 1, strike_pause_long},
-    [FAULT_PARTITION] = {"partition", FAMILY_NET, 400000, 3000, 2, strike_partition},
-    [FAULT_ONE_WAY] = {"one-way", FAMILY_NET, 350000, 3000, 2, strike_one_way},
-    [FAULT_ISOLATE_LEADER] = {"isolate-leader", FAMILY_NET, 500000, 2000, 2, strike_isolate_leader},
-    [FAULT_BETRAYAL] = {"betrayal", FAMILY_NET, 300000, 2500, 3, strike_betrayal},
-    [FAULT_STALE_LOG] = {"stale-log", FAMILY_NET, 800000, 1000, 3, strike_stale_log},
-    [FAULT_SWIZZLE] = {"swizzle", FAMILY_NET, 200000, 5000, 2, strike_swizzle},
-    [FAULT_CLIENT_CUT] = {"client-cut", FAMILY_NET, 250000, 4000, 1, strike_client_cut},
-    [FAULT_SLOW_LINK] = {"slow-link", FAMILY_NET, 300000, 2500, 1, strike_slow_link},
-    [FAULT_FRAMES] = {"frames", FAMILY_NET, 500000, 2000, 2, strike_frames},
-    [FAULT_RESET] = {"reset", FAMILY_NET, 400000, 1500, 1, strike_reset},
-    [FAULT_WALL] = {"wall", FAMILY_CLOCK, 300000, 3000, 1, strike_wall},
-    [FAULT_RATE] = {"rate", FAMILY_CLOCK, 500000, 2500, 1, strike_rate},
-    [FAULT_STALL] = {"stall", FAMILY_CLOCK, 250000, 4000, 1, strike_stall},
-    [FAULT_DISK_STALL] = {"disk-stall", FAMILY_DISK, 300000, 4000, 1, strike_disk_stall},
-    [FAULT_DISK_SLOW] = {"disk-slow", FAMILY_DISK, 300000, 3000, 1, strike_disk_slow},
-    [FAULT_DISK_ERROR] = {"disk-error", FAMILY_DISK, 250000, 5000, 1, strike_disk_error},
-    [FAULT_DISK_FULL] = {"disk-full", FAMILY_DISK, 200000, 5000, 1, strike_disk_full},
-    [FAULT_INGEST_FULL] = {"ingest-full", FAMILY_DISK, 200000, 4000, 1, strike_ingest_full},
-    [FAULT_MISSES] = {"misses", FAMILY_DISK, 400000, 1500, 1, strike_misses},
-    [FAULT_DAMAGE] = {"damage", FAMILY_DISK, 150000, 4000, 3, strike_damage},
-    [FAULT_FORMAT] = {"format", FAMILY_DISK, 250000, 4000, 3, strike_format},
-    [FAULT_SET_BACK] = {"set-back", FAMILY_DISK, 350000, 3000, 3, strike_set_back},
-    [FAULT_JOIN] = {"join", FAMILY_RING, 800000, 3000, 1, strike_join},
-    [FAULT_WIPE] = {"wipe", FAMILY_RING, 400000, 6000, 1, strike_wipe},
-    [FAULT_REPAIR] = {"repair", FAMILY_RING, 700000, 2000, 1, strike_repair},
-    [FAULT_MISSED] = {"missed", FAMILY_RING, 400000, 6000, 1, strike_missed},
-    [FAULT_LAST_COPY] = {"last-copy", FAMILY_RING, 500000, 5000, 3, strike_last_copy},
-    [FAULT_STORE_ERROR] = {"store-error", FAMILY_DISK, 300000, 4000, 1, strike_store_error},
-    [FAULT_ROT] = {"rot", FAMILY_DISK, 300000, 4000, 3, strike_rot},
+    [FAULT_CRASH] = {"crash", FAMILY_CRASH, 600000, 3000, 1, inject_crash},
+    [FAULT_CRASH_ALL] = {"crash-all", FAMILY_CRASH, 250000, 7000, 1, inject_crash_all},
+    [FAULT_POWER] = {"power", FAMILY_CRASH, 300000, 5000, 1, inject_power},
+    [FAULT_CRASH_IN_RECOVERY] = {"recovery", FAMILY_CRASH, 300000, 5000, 1, inject_crash_in_recovery},
+    [FAULT_STOP] = {"stop", FAMILY_CRASH, 200000, 6000, 1, inject_stop},
+    [FAULT_PAUSE] = {"pause", FAMILY_CLOCK, 400000, 1500, 1, inject_pause},
+    [FAULT_PAUSE_LONG] = {"pause-long", FAMILY_CLOCK, 400000, 2500, 1, inject_pause_long},
+    [FAULT_PARTITION] = {"partition", FAMILY_NET, 400000, 3000, 2, inject_partition},
+    [FAULT_ONE_WAY] = {"one-way", FAMILY_NET, 350000, 3000, 2, inject_one_way},
+    [FAULT_ISOLATE_LEADER] = {"isolate-leader", FAMILY_NET, 500000, 2000, 2, inject_isolate_leader},
+    [FAULT_LEASE_AMNESIA] = {"betrayal", FAMILY_NET, 300000, 2500, 3, inject_lease_amnesia},
+    [FAULT_STALE_LOG] = {"stale-log", FAMILY_NET, 800000, 1000, 3, inject_stale_log},
+    [FAULT_SWIZZLE] = {"swizzle", FAMILY_NET, 200000, 5000, 2, inject_swizzle},
+    [FAULT_CLIENT_PARTITION] = {"client-cut", FAMILY_NET, 250000, 4000, 1, inject_client_partition},
+    [FAULT_SLOW_LINK] = {"slow-link", FAMILY_NET, 300000, 2500, 1, inject_slow_link},
+    [FAULT_FRAMES] = {"frames", FAMILY_NET, 500000, 2000, 2, inject_frame_faults},
+    [FAULT_RESET] = {"reset", FAMILY_NET, 400000, 1500, 1, inject_reset},
+    [FAULT_WALL_CLOCK_JUMP] = {"wall", FAMILY_CLOCK, 300000, 3000, 1, inject_wall_clock_jump},
+    [FAULT_CLOCK_DRIFT] = {"rate", FAMILY_CLOCK, 500000, 2500, 1, inject_clock_drift},
+    [FAULT_STALL] = {"stall", FAMILY_CLOCK, 250000, 4000, 1, inject_stall},
+    [FAULT_DISK_STALL] = {"disk-stall", FAMILY_DISK, 300000, 4000, 1, inject_disk_stall},
+    [FAULT_DISK_SLOW] = {"disk-slow", FAMILY_DISK, 300000, 3000, 1, inject_disk_slow},
+    [FAULT_DISK_ERROR] = {"disk-error", FAMILY_DISK, 250000, 5000, 1, inject_disk_error},
+    [FAULT_DISK_FULL] = {"disk-full", FAMILY_DISK, 200000, 5000, 1, inject_disk_full},
+    [FAULT_INGEST_FULL] = {"ingest-full", FAMILY_DISK, 200000, 4000, 1, inject_ingest_full},
+    [FAULT_CACHE_MISSES] = {"misses", FAMILY_DISK, 400000, 1500, 1, inject_cache_misses},
+    [FAULT_DAMAGE] = {"damage", FAMILY_DISK, 150000, 4000, 3, inject_damage},
+    [FAULT_FORMAT] = {"format", FAMILY_DISK, 250000, 4000, 3, inject_format},
+    [FAULT_DISK_ROLLBACK] = {"set-back", FAMILY_DISK, 350000, 3000, 3, inject_disk_rollback},
+    [FAULT_JOIN] = {"join", FAMILY_MEMBERSHIP, 800000, 3000, 1, inject_join},
+    [FAULT_WIPE] = {"wipe", FAMILY_MEMBERSHIP, 400000, 6000, 1, inject_wipe},
+    [FAULT_REPLACE_LOST_NODE] = {"repair", FAMILY_MEMBERSHIP, 700000, 2000, 1, inject_replace_lost_node},
+    [FAULT_LONG_OUTAGE] = {"missed", FAMILY_MEMBERSHIP, 400000, 6000, 1, inject_long_outage},
+    [FAULT_LAST_COPY] = {"last-copy", FAMILY_MEMBERSHIP, 500000, 5000, 3, inject_last_copy},
+    [FAULT_STORE_ERROR] = {"store-error", FAMILY_DISK, 300000, 4000, 1, inject_store_error},
+    [FAULT_STORE_CORRUPTION] = {"rot", FAMILY_DISK, 300000, 4000, 3, inject_store_corruption},
 };
 
-static void habit_strikes(void *ctx)
+static void schedule_fire(void *ctx)
 {
-    struct habit *c = ctx;
+    struct fault_schedule *c = ctx;
     struct nemesis *n = c->n;
-    if (n->s->calm || n->s->stop) return;
-    world_note(n->s->w, 'N', c->fault, 0);
-    world_say(n->s->w, n->s->clients_host, "fault: %s", kinds[c->fault].name);
-    kinds[c->fault].strike(n);
-    world_after(n->s->w, draw(n, 1, 2 * c->mean_ns), habit_strikes, c);
+    if (n->s->faults_ended || n->s->stop) return;
+    world_hash_event(n->s->w, 'N', c->fault, 0);
+    world_log(n->s->w, n->s->clients_host, "fault: %s", kinds[c->fault].name);
+    kinds[c->fault].inject(n);
+    world_after(n->s->w, draw(n, 1, 2 * c->mean_ns), schedule_fire, c);
 }
 
 static bool mode_allows(enum sim_mode mode, uint8_t family)
@@ -783,8 +783,8 @@ struct nemesis *nemesis_new(struct sim *s)
         uint64_t mean = draw_ms(n, kinds[f].interval_ms / 3, 3 * kinds[f].interval_ms);
         if (!mode_allows(s->options.mode, kinds[f].family) || s->nodes < kinds[f].nodes_min)
             has = false;
-        if (kinds[f].family == FAMILY_RING && !s->elastic) has = false;
-        n->habit[f] = (struct habit){n, f, has ? mean : 0};
+        if (kinds[f].family == FAMILY_MEMBERSHIP && !s->elastic) has = false;
+        n->schedule[f] = (struct fault_schedule){n, f, has ? mean : 0};
         if (f == FAULT_LAST_COPY) others = n->random;
     }
     n->random = others;
@@ -792,12 +792,12 @@ struct nemesis *nemesis_new(struct sim *s)
 }
 
 /* What is there all the time, a little. */
-static void background(struct nemesis *n)
+static void set_background_faults(struct nemesis *n)
 {
     struct sim *s = n->s;
-    for (uint32_t i = 0; i < s->nodes; i++) disk_calm(s, i);
+    for (uint32_t i = 0; i < s->nodes; i++) disk_reset_latency(s, i);
     for (uint32_t i = 0; i <= s->clients_host; i++)
-        for (uint32_t j = 0; j <= s->clients_host; j++) link_calm(s, i, j);
+        for (uint32_t j = 0; j <= s->clients_host; j++) link_reset(s, i, j);
     if (!mode_allows(s->options.mode, FAMILY_NET)) return;
     uint32_t split = draw(n, 0, 1) ? (uint32_t)draw(n, 0, 300000) : 0,
              refuse = draw(n, 0, 3) ? 0 : 200000;
@@ -813,12 +813,12 @@ static void background(struct nemesis *n)
 
 void nemesis_start(struct nemesis *n)
 {
-    background(n);
+    set_background_faults(n);
     for (uint32_t f = 0; f < FAULTS; f++)
-        if (n->habit[f].mean_ns)
-            world_after(n->s->w, draw(n, 1, 2 * n->habit[f].mean_ns), habit_strikes, &n->habit[f]);
+        if (n->schedule[f].mean_ns)
+            world_after(n->s->w, draw(n, 1, 2 * n->schedule[f].mean_ns), schedule_fire, &n->schedule[f]);
     if (mode_allows(n->s->options.mode, FAMILY_CLOCK))
-        for (uint32_t i = 0; i < n->s->nodes; i++) strike_rate(n);
+        for (uint32_t i = 0; i < n->s->nodes; i++) inject_clock_drift(n);
 }
 
 static void links_heal(struct sim *s, uint32_t keep_down)
@@ -827,46 +827,46 @@ static void links_heal(struct sim *s, uint32_t keep_down)
         for (uint32_t j = 0; j <= s->clients_host; j++) {
             struct world_link *l = world_link(s->w, i, j);
             *l = (struct world_link){.blocked = l->blocked};
-            link_calm(s, i, j);
+            link_reset(s, i, j);
             if (i != j && (i == keep_down || j == keep_down)) world_block(s->w, i, j, true);
         }
 }
 
-static bool asks_in_vain(const struct member *m)
+static bool join_target_is_unusable(const struct member *m)
 {
     const struct sim *s = m->s;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (strcmp(s->member[i].peer, m->join) == 0)
-            return s->member[i].state != MEMBER_UP || !s->member[i].id || s->member[i].away;
+            return s->member[i].state != MEMBER_UP || !s->member[i].id || s->member[i].isolated;
     return true;
 }
 
 /* Who asks somebody that cannot let it in asks another, as long as there is somebody. */
-static void joins_heal(struct task *t)
+static void retry_stuck_joins(struct task *t)
 {
     struct nemesis *n = t->n;
     for (uint32_t i = 0; i < n->s->nodes; i++) {
         struct member *m = &n->s->member[i];
-        if (m->state != MEMBER_UP || !m->config.join || node_id(m->node) || !asks_in_vain(m))
+        if (m->state != MEMBER_UP || !m->config.join || node_id(m->node) || !join_target_is_unusable(m))
             continue;
         member_kill(m, WORLD_EXIT);
         nemesis_restart(n, m, 0);
     }
-    nemesis_after(n, 2 * SECOND, joins_heal, 0, 0, 0);
+    nemesis_after(n, 2 * SECOND, retry_stuck_joins, 0, 0, 0);
 }
 
 void nemesis_heal(struct nemesis *n, uint32_t keep_down)
 {
     struct sim *s = n->s;
     struct list *last = n->tasks.prev;
-    s->calm = true;
-    if (keep_down != UINT32_MAX) s->member[keep_down].away = true;
+    s->faults_ended = true;
+    if (keep_down != UINT32_MAX) s->member[keep_down].isolated = true;
     s->knobs.snapshot_rate = 0;
     for (uint32_t i = 0; i < s->nodes; i++) {
         s->member[i].config.snapshot_rate = 0;
         if (s->member[i].node) node_limit_snapshots(s->member[i].node, 0);
-        world_disk(s->w, i)->error_ppm = world_disk(s->w, i)->cut_ppm = 0;
-        s->member[i].shim.fail_ppm = 0;
+        world_disk(s->w, i)->error_ppm = world_disk(s->w, i)->crash_in_write_ppm = 0;
+        s->member[i].engine.fail_ppm = 0;
         world_resume(s->w, i);
     }
     /* The ends of all faults, and starts of what is down, now; tasks made meanwhile come in their
@@ -878,7 +878,7 @@ void nemesis_heal(struct nemesis *n, uint32_t keep_down)
         if (at == last) break;
     }
     links_heal(s, keep_down);
-    nemesis_after(n, 10 * MILLISECOND, joins_heal, 0, 0, 0);
+    nemesis_after(n, 10 * MILLISECOND, retry_stuck_joins, 0, 0, 0);
 }
 
 void nemesis_free(struct nemesis *n)

@@ -9,40 +9,40 @@ enum fault {
     FAULT_CRASH,
     FAULT_CRASH_ALL,
     FAULT_POWER,
-    FAULT_RECOVERY, /* crashes while starting */
+    FAULT_CRASH_IN_RECOVERY, /* crashes while starting */
     FAULT_STOP,
     FAULT_PAUSE,
     FAULT_PAUSE_LONG,
     FAULT_PARTITION,
     FAULT_ONE_WAY,
     FAULT_ISOLATE_LEADER,
-    FAULT_BETRAYAL,
+    FAULT_LEASE_AMNESIA,
     FAULT_STALE_LOG,
     FAULT_SWIZZLE,
-    FAULT_CLIENT_CUT,
+    FAULT_CLIENT_PARTITION,
     FAULT_SLOW_LINK,
     FAULT_FRAMES,
     FAULT_RESET,
-    FAULT_WALL,
-    FAULT_RATE,
+    FAULT_WALL_CLOCK_JUMP,
+    FAULT_CLOCK_DRIFT,
     FAULT_STALL,
     FAULT_DISK_STALL,
     FAULT_DISK_SLOW,
     FAULT_DISK_ERROR,
     FAULT_DISK_FULL,
     FAULT_INGEST_FULL,
-    FAULT_MISSES,
+    FAULT_CACHE_MISSES,
     FAULT_DAMAGE,
     FAULT_FORMAT,
-    FAULT_SET_BACK,
+    FAULT_DISK_ROLLBACK,
     FAULT_JOIN,
     FAULT_WIPE,
-    FAULT_REPAIR,
-    FAULT_MISSED,
+    FAULT_REPLACE_LOST_NODE,
+    FAULT_LONG_OUTAGE,
     FAULT_LAST_COPY,
     /* Younger than many seeds that are cited: what the others draw does not depend on them. */
     FAULT_STORE_ERROR,
-    FAULT_ROT,
+    FAULT_STORE_CORRUPTION,
     FAULTS,
 };
 
@@ -55,18 +55,18 @@ struct task {
     bool done;
 };
 
-struct habit {
+struct fault_schedule {
     struct nemesis *n;
     enum fault fault;
     uint64_t mean_ns; /* 0: this seed has it not */
 };
 
 /* strike_stale_log: one at a time. Hosts, but for the group. */
-struct stale {
-    bool under_way;
-    bool learns; /* the sleeper is a learner */
-    uint32_t group, leader, sleeper;
-    uint32_t meet;   /* a bit per host: who is together in the end */
+struct stale_log_scenario {
+    bool active;
+    bool laggard_is_learner; /* the sleeper is a learner */
+    uint32_t group, leader, laggard;
+    uint32_t final_partition;   /* a bit per host: who is together in the end */
     uint64_t chosen; /* by the leader, when it was cut off */
     uint64_t first;  /* in the log of who leads since */
 };
@@ -75,10 +75,10 @@ struct nemesis {
     struct sim *s;
     struct prng random;
     struct list tasks;
-    struct habit habit[FAULTS];
-    uint32_t cuts[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX]; /* how many faults block this link */
+    struct fault_schedule schedule[FAULTS];
+    uint32_t block_count[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX]; /* how many faults block this link */
     bool restart[SIM_NODES_MAX];                     /* a restart is under way */
-    struct stale stale;
+    struct stale_log_scenario stale;
 };
 
 static inline uint64_t draw(struct nemesis *n, uint64_t min, uint64_t max)
@@ -99,16 +99,16 @@ struct member *nemesis_leader(struct nemesis *n); /* of some group; NULL: nobody
 struct member *nemesis_victim(struct nemesis *n); /* whose data may be lost for good; NULL: none */
 
 /* Cuts are counted: a link is whole once each that cut it has ended. */
-void nemesis_cut(struct nemesis *n, uint32_t from, uint32_t to);
-void nemesis_uncut(struct nemesis *n, uint32_t from, uint32_t to);
-void nemesis_cut_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t time);
-bool nemesis_is_cut(const struct nemesis *n); /* somewhere */
+void nemesis_block_link(struct nemesis *n, uint32_t from, uint32_t to);
+void nemesis_unblock_link(struct nemesis *n, uint32_t from, uint32_t to);
+void nemesis_block_link_for(struct nemesis *n, uint32_t from, uint32_t to, uint64_t time);
+bool nemesis_has_partition(const struct nemesis *n); /* somewhere */
 uint64_t nemesis_election_time(struct nemesis *n);
 
 /* scenarios.c */
-void strike_betrayal(struct nemesis *n);
-void strike_format(struct nemesis *n);
-void strike_stale_log(struct nemesis *n);
-void strike_last_copy(struct nemesis *n);
+void inject_lease_amnesia(struct nemesis *n);
+void inject_format(struct nemesis *n);
+void inject_stale_log(struct nemesis *n);
+void inject_last_copy(struct nemesis *n);
 
 #endif

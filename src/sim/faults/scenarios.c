@@ -3,44 +3,44 @@
  */
 #include "sim/faults/nemesis.h"
 
-#define LOOK (10 * MILLISECOND)
+#define POLL_INTERVAL (10 * MILLISECOND)
 
 /* ---- betrayal ---- */
 
-static void cut_later(struct task *t)
+static void block_link_later(struct task *t)
 {
-    if (!t->n->s->calm) nemesis_cut_for(t->n, t->a, t->b, t->c * MICROSECOND);
+    if (!t->n->s->faults_ended) nemesis_block_link_for(t->n, t->a, t->b, t->c * MICROSECOND);
 }
 
-static void betray(struct task *t)
+static void restart_supporter(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *m = &n->s->member[t->a];
-    if (n->s->calm || m->state != MEMBER_UP) return;
+    if (n->s->faults_ended || m->state != MEMBER_UP) return;
     member_kill(m, WORLD_EXIT);
     nemesis_restart(n, m, draw_ms(n, 0, 10));
 }
 
 /* The leader loses its followers but one, and that one forgets that it supports it. */
-void strike_betrayal(struct nemesis *n)
+void inject_lease_amnesia(struct nemesis *n)
 {
     struct sim *s = n->s;
     struct member *leader = nemesis_leader(n);
-    if (!leader || nemesis_is_cut(n)) return;
+    if (!leader || nemesis_has_partition(n)) return;
     SIM_COUNT(s, betrayal);
-    uint32_t friend = (leader->host + 1 + (uint32_t)draw(n, 0, s->nodes - 2)) % s->nodes;
+    uint32_t supporter = (leader->host + 1 + (uint32_t)draw(n, 0, s->nodes - 2)) % s->nodes;
     uint64_t time = nemesis_election_time(n);
     for (uint32_t i = 0; i < s->nodes; i++) {
-        if (i == friend || i == leader->host) continue;
-        nemesis_cut_for(n, i, leader->host, time);
-        nemesis_cut_for(n, leader->host, i, time);
+        if (i == supporter || i == leader->host) continue;
+        nemesis_block_link_for(n, i, leader->host, time);
+        nemesis_block_link_for(n, leader->host, i, time);
     }
     uint64_t at = draw_ms(n, 1, s->knobs.election_ms * 2ull);
-    nemesis_after(n, at, betray, friend, 0, 0);
+    nemesis_after(n, at, restart_supporter, supporter, 0, 0);
     if (draw(n, 0, 1)) { /* and is not there to remind it */
         uint64_t rest = time > at ? time - at : 1;
-        nemesis_after(n, at, cut_later, leader->host, friend, (uint32_t)(rest / MICROSECOND));
-        nemesis_after(n, at, cut_later, friend, leader->host, (uint32_t)(rest / MICROSECOND));
+        nemesis_after(n, at, block_link_later, leader->host, supporter, (uint32_t)(rest / MICROSECOND));
+        nemesis_after(n, at, block_link_later, supporter, leader->host, (uint32_t)(rest / MICROSECOND));
     }
 }
 
@@ -52,20 +52,20 @@ static void format(struct nemesis *n, struct member *m)
     SIM_COUNT(n->s, format);
     if (m->state == MEMBER_UP) member_kill(m, WORLD_POWER);
     m->damaged = true;
-    world_say(n->s->w, m->host, "formatted");
+    world_log(n->s->w, m->host, "formatted");
     member_format(m);
 }
 
 /* Those who know go, once the one that forgot takes part, or will not. a: who forgot; b: who
  * lagged; c: how often to look again. */
-static void rest_leaves(struct task *t)
+static void crash_up_to_date_nodes(struct task *t)
 {
     struct nemesis *n = t->n;
     const struct member *forgot = &n->s->member[t->a];
-    bool takes_part = forgot->state == MEMBER_UP && node_takes_part(forgot->node);
-    if (n->s->calm) return;
+    bool takes_part = forgot->state == MEMBER_UP && node_is_active(forgot->node);
+    if (n->s->faults_ended) return;
     if (t->c && forgot->state != MEMBER_LOST && !takes_part) {
-        nemesis_after(n, 2 * MILLISECOND, rest_leaves, t->a, t->b, t->c - 1);
+        nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, t->b, t->c - 1);
         return;
     }
     for (uint32_t i = 0; i < n->s->nodes; i++) {
@@ -77,11 +77,11 @@ static void rest_leaves(struct task *t)
 }
 
 /* The power fails, and takes a disk with it. */
-static void amnesia(struct task *t)
+static void power_loss_with_format(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *forgets = &n->s->member[t->a];
-    if (n->s->calm || forgets->state != MEMBER_UP || forgets->config.join || forgets->damaged ||
+    if (n->s->faults_ended || forgets->state != MEMBER_UP || forgets->config.join || forgets->damaged ||
         !members_may_lose(n->s, forgets))
         return;
     format(n, forgets);
@@ -92,19 +92,19 @@ static void amnesia(struct task *t)
         member_kill(m, WORLD_POWER);
         nemesis_restart(n, m, draw_ms(n, 1, 50));
     }
-    nemesis_after(n, 2 * MILLISECOND, rest_leaves, t->a, t->b, 500);
+    nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, t->b, 500);
 }
 
 /* A minority lags behind; then the power fails, and one of those who do not lag forgets everything.
  * All are back at once, for an empty disk takes part only where the others have recorded it, and
  * remember no earlier lives; but those who know meet the one that forgot alone, and leave. With the
  * minority it would be a majority now, of which nobody knows what was chosen meanwhile. */
-void strike_format(struct nemesis *n)
+void inject_format(struct nemesis *n)
 {
     struct sim *s = n->s;
     struct member *m = nemesis_victim(n);
     uint32_t lag = 0, wanted = (s->nodes - 1) / 2;
-    if (!m || m->config.join || s->founders < 3) return;
+    if (!m || m->config.join || s->initial_nodes < 3) return;
     while ((uint32_t)__builtin_popcount(lag) < wanted) {
         uint32_t i = (uint32_t)draw(n, 0, s->nodes - 1);
         if (i != m->host) lag |= 1u << i;
@@ -114,15 +114,15 @@ void strike_format(struct nemesis *n)
         for (uint32_t j = 0; j < s->nodes; j++) {
             bool forgets = i == m->host || j == m->host;
             if ((lag >> i & 1) != (lag >> j & 1))
-                nemesis_cut_for(n, i, j, forgets ? time : time + SECOND);
+                nemesis_block_link_for(n, i, j, forgets ? time : time + SECOND);
         }
-    nemesis_after(n, time, amnesia, m->host, lag, 0);
+    nemesis_after(n, time, power_loss_with_format, m->host, lag, 0);
 }
 
 /* ---- a stale log ---- */
 
 /* These hosts and the others are apart: nothing goes either way. */
-static void islands(struct nemesis *n, uint32_t hosts,
+static void for_each_crossing_link(struct nemesis *n, uint32_t hosts,
                     void (*each)(struct nemesis *, uint32_t, uint32_t))
 {
     for (uint32_t i = 0; i < n->s->nodes; i++)
@@ -149,98 +149,98 @@ static uint32_t host_of(struct nemesis *n, uint32_t group, const struct paxos_me
 
 static void stale_ends(struct task *t)
 {
-    islands(t->n, t->n->stale.meet, nemesis_uncut);
-    t->n->stale.under_way = false;
+    for_each_crossing_link(t->n, t->n->stale.final_partition, nemesis_unblock_link);
+    t->n->stale.active = false;
 }
 
 /* A learner does not ask whoever knows more, but who leads: with one more voter, which is made to
  * wait, the leader of then leads again. */
-static uint32_t helper(struct nemesis *n, const struct node_group_view *v)
+static uint32_t pick_extra_voter(struct nemesis *n, const struct node_group_view *v)
 {
-    const struct stale *f = &n->stale;
+    const struct stale_log_scenario *f = &n->stale;
     struct node_group_view its;
-    for (int i = 0; i < v->config.count && f->learns; i++) {
+    for (int i = 0; i < v->config.count && f->laggard_is_learner; i++) {
         uint32_t host = host_of(n, f->group, &v->config.member[i], &its);
-        if (host == UINT32_MAX || host == f->leader || host == f->sleeper || its.leads) continue;
+        if (host == UINT32_MAX || host == f->leader || host == f->laggard || its.is_leader) continue;
         return host;
     }
     return f->leader;
 }
 
-static void stale_meets(struct nemesis *n, const struct node_group_view *v)
+static void stale_isolate_pair(struct nemesis *n, const struct node_group_view *v)
 {
-    struct stale *f = &n->stale;
+    struct stale_log_scenario *f = &n->stale;
     uint64_t both = (n->s->knobs.lease_ms + n->s->knobs.election_ms) * MILLISECOND;
-    uint32_t third = helper(n, v);
+    uint32_t third = pick_extra_voter(n, v);
     SIM_COUNT(n->s, jumps);
-    f->meet = 1u << f->leader | 1u << f->sleeper | 1u << third;
-    islands(n, f->meet, nemesis_cut);
-    islands(n, 1u << f->sleeper, nemesis_uncut);
+    f->final_partition = 1u << f->leader | 1u << f->laggard | 1u << third;
+    for_each_crossing_link(n, f->final_partition, nemesis_block_link);
+    for_each_crossing_link(n, 1u << f->laggard, nemesis_unblock_link);
     if (third != f->leader) world_pause(n->s->w, third, 2 * both);
     nemesis_after(n, 5 * both, stale_ends, 0, 0, 0);
 }
 
-static void stale_is_off(struct nemesis *n)
+static void stale_abort(struct nemesis *n)
 {
-    islands(n, 1u << n->stale.sleeper, nemesis_uncut);
-    n->stale.under_way = false;
+    for_each_crossing_link(n, 1u << n->stale.laggard, nemesis_unblock_link);
+    n->stale.active = false;
 }
 
 /* The leader of then is back among those who went on. c: how often to look again. */
-static void stale_jumps(struct task *t)
+static void stale_await_snapshot(struct task *t)
 {
     struct nemesis *n = t->n;
-    struct stale *f = &n->stale;
+    struct stale_log_scenario *f = &n->stale;
     struct node_group_view v;
-    bool there = group_on(n, f->leader, f->group, &v);
-    if (n->s->calm || !t->c)
-        stale_is_off(n);
-    else if (there && !v.installing && v.chosen + 1 >= f->first)
-        stale_meets(n, &v);
+    bool running = group_on(n, f->leader, f->group, &v);
+    if (n->s->faults_ended || !t->c)
+        stale_abort(n);
+    else if (running && !v.installing && v.chosen + 1 >= f->first)
+        stale_isolate_pair(n, &v);
     else
-        nemesis_after(n, LOOK, stale_jumps, 0, 0, t->c - 1);
+        nemesis_after(n, POLL_INTERVAL, stale_await_snapshot, 0, 0, t->c - 1);
 }
 
 /* The others go on until their log has no more what the old leader lacks. */
-static void stale_outruns(struct task *t)
+static void stale_await_truncation(struct task *t)
 {
     struct nemesis *n = t->n;
-    struct stale *f = &n->stale;
+    struct stale_log_scenario *f = &n->stale;
     struct node_group_view v;
     for (uint32_t i = 0; i < n->s->nodes; i++)
-        if (i != f->leader && group_on(n, i, f->group, &v) && v.leads && v.log_first > f->first)
+        if (i != f->leader && group_on(n, i, f->group, &v) && v.is_leader && v.log_first > f->first)
             f->first = v.log_first;
-    bool outrun = f->first > f->chosen + 1, goes_on = !n->s->calm && t->c;
+    bool outrun = f->first > f->chosen + 1, goes_on = !n->s->faults_ended && t->c;
     if (goes_on && !outrun) {
-        nemesis_after(n, LOOK, stale_outruns, 0, 0, t->c - 1);
+        nemesis_after(n, POLL_INTERVAL, stale_await_truncation, 0, 0, t->c - 1);
         return;
     }
-    islands(n, 1u << f->leader, nemesis_uncut);
+    for_each_crossing_link(n, 1u << f->leader, nemesis_unblock_link);
     if (goes_on)
-        nemesis_after(n, LOOK, stale_jumps, 0, 0, 300);
+        nemesis_after(n, POLL_INTERVAL, stale_await_snapshot, 0, 0, 300);
     else
-        stale_is_off(n);
+        stale_abort(n);
 }
 
 /* The leader hears, and is not heard, until it has accepted something alone. */
-static void stale_speaks(struct task *t)
+static void stale_await_lone_accept(struct task *t)
 {
     struct nemesis *n = t->n;
-    struct stale *f = &n->stale;
+    struct stale_log_scenario *f = &n->stale;
     struct node_group_view v;
-    bool there = group_on(n, f->leader, f->group, &v), alone = there && v.accepted > v.chosen;
-    if (!n->s->calm && !alone && t->c) {
-        nemesis_after(n, MILLISECOND, stale_speaks, 0, 0, t->c - 1);
+    bool running = group_on(n, f->leader, f->group, &v), alone = running && v.accepted > v.chosen;
+    if (!n->s->faults_ended && !alone && t->c) {
+        nemesis_after(n, MILLISECOND, stale_await_lone_accept, 0, 0, t->c - 1);
         return;
     }
-    for (uint32_t i = 0; i < n->s->nodes; i++) nemesis_cut(n, i, f->leader);
-    f->chosen = there ? v.chosen : 0;
+    for (uint32_t i = 0; i < n->s->nodes; i++) nemesis_block_link(n, i, f->leader);
+    f->chosen = running ? v.chosen : 0;
     struct task next = {.n = n, .c = alone ? 400 : 0};
-    stale_outruns(&next);
+    stale_await_truncation(&next);
 }
 
 /* A leader and a member that the group can do without, the one or the other way. */
-static bool stale_cast(struct nemesis *n, uint32_t group, uint32_t leader)
+static bool stale_choose_roles(struct nemesis *n, uint32_t group, uint32_t leader)
 {
     struct node_group_view v, its;
     uint32_t voters = 0, up = 0;
@@ -254,8 +254,8 @@ static bool stale_cast(struct nemesis *n, uint32_t group, uint32_t leader)
         bool learns = v.config.member[i].role == PAXOS_LEARNER;
         uint32_t host = host_of(n, group, &v.config.member[i], &its);
         if (host == leader || host == UINT32_MAX || up - 1 - !learns <= voters / 2) continue;
-        n->stale = (struct stale){
-            .under_way = true, .learns = learns, .group = group, .leader = leader, .sleeper = host};
+        n->stale = (struct stale_log_scenario){
+            .active = true, .laggard_is_learner = learns, .group = group, .leader = leader, .laggard = host};
         return true;
     }
     return false;
@@ -266,17 +266,17 @@ static void stale_begins(struct task *t)
 {
     struct nemesis *n = t->n;
     struct sim *s = n->s;
-    bool cast = false;
-    if (s->calm || n->stale.under_way) return;
-    for (uint32_t g = 0; g < s->groups && !cast; g++)
-        for (uint32_t i = 0; i < s->nodes && !cast; i++) cast = stale_cast(n, g, i);
-    if (cast) {
+    bool roles_chosen = false;
+    if (s->faults_ended || n->stale.active) return;
+    for (uint32_t g = 0; g < s->groups && !roles_chosen; g++)
+        for (uint32_t i = 0; i < s->nodes && !roles_chosen; i++) roles_chosen = stale_choose_roles(n, g, i);
+    if (roles_chosen) {
         SIM_COUNT(s, stale_log);
-        islands(n, 1u << n->stale.sleeper, nemesis_cut);
-        for (uint32_t i = 0; i < s->nodes; i++) nemesis_cut(n, n->stale.leader, i);
-        nemesis_after(n, MILLISECOND, stale_speaks, 0, 0, s->knobs.election_ms);
+        for_each_crossing_link(n, 1u << n->stale.laggard, nemesis_block_link);
+        for (uint32_t i = 0; i < s->nodes; i++) nemesis_block_link(n, n->stale.leader, i);
+        nemesis_after(n, MILLISECOND, stale_await_lone_accept, 0, 0, s->knobs.election_ms);
     } else if (t->c) {
-        nemesis_after(n, LOOK, stale_begins, 0, 0, t->c - 1);
+        nemesis_after(n, POLL_INTERVAL, stale_begins, 0, 0, t->c - 1);
     }
 }
 
@@ -284,9 +284,9 @@ static void stale_begins(struct task *t)
  * member that was away all the time, and lags, then meets it alone, or with just enough others for
  * it to lead, and is to be served nothing of what its log has there. That takes a minority of two,
  * so of five voters or of a learner and three, and a log so short that there is a snapshot. */
-void strike_stale_log(struct nemesis *n)
+void inject_stale_log(struct nemesis *n)
 {
-    if (!n->stale.under_way && n->s->knobs.log_segment_bytes <= SIM_SEGMENT_SHORT)
+    if (!n->stale.active && n->s->knobs.wal_segment_bytes <= SIM_SEGMENT_SHORT)
         nemesis_after(n, 0, stale_begins, 0, 0, 300);
 }
 
@@ -296,7 +296,7 @@ static void last_copy_lost(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *m = &n->s->member[t->a];
-    if (n->s->calm || m->state != MEMBER_UP || m->damaged || !members_may_lose(n->s, m)) return;
+    if (n->s->faults_ended || m->state != MEMBER_UP || m->damaged || !members_may_lose(n->s, m)) return;
     SIM_COUNT(n->s, last_copies);
     member_kill(m, WORLD_POWER);
     member_wipe(m);
@@ -304,10 +304,10 @@ static void last_copy_lost(struct task *t)
 }
 
 /* Two that are up and hold data of a group with a witness. */
-static bool beside_a_witness(struct nemesis *n, struct member **first, struct member **second)
+static bool pick_data_members(struct nemesis *n, struct member **first, struct member **second)
 {
     struct sim *s = n->s;
-    const struct paxos_config *c = members_config(s, (uint32_t)draw(n, 0, s->groups - 1), NULL);
+    const struct paxos_config *c = members_newest_config(s, (uint32_t)draw(n, 0, s->groups - 1), NULL);
     uint16_t data[2] = {0};
     bool witness = false;
     for (int i = 0; c && i < c->count; i++) {
@@ -326,12 +326,12 @@ static bool beside_a_witness(struct nemesis *n, struct member **first, struct me
 
 /* What a witness is for: a member is away, not for so long that it were given up, while the other
  * goes on with the witness; then the other's disk is replaced, and the member comes back. */
-void strike_last_copy(struct nemesis *n)
+void inject_last_copy(struct nemesis *n)
 {
-    struct member *stays, *away;
-    if (!beside_a_witness(n, &stays, &away)) return;
+    struct member *stays, *absent;
+    if (!pick_data_members(n, &stays, &absent)) return;
     uint64_t time = draw_ms(n, 100, 2500);
-    member_kill(away, WORLD_EXIT);
-    nemesis_restart(n, away, time + draw_ms(n, 0, 100));
+    member_kill(absent, WORLD_EXIT);
+    nemesis_restart(n, absent, time + draw_ms(n, 0, 100));
     nemesis_after(n, time, last_copy_lost, stays->host, 0, 0);
 }

@@ -11,21 +11,21 @@
 #define APPENDS_MAX 40
 #define DIGITS_MAX  9
 
-_Static_assert(OPS_MAX + 2 <= CALLER_COMMANDS_MAX && OPS_MAX <= READS_MAX, "all fit");
+_Static_assert(OPS_MAX + 2 <= SIM_CLIENT_COMMANDS_MAX && OPS_MAX <= READS_MAX, "all fit");
 
-enum ask { ASK_TRANSACTION, ASK_READS, ASK_APPEND, ASK_READ, ASK_LAST_READS };
-static const char *const ask_names[] = {"a transaction on lists", "lists by MGET", "an append",
+enum request_kind { REQ_TRANSACTION, REQ_READS, REQ_APPEND, REQ_READ, REQ_LAST_READS };
+static const char *const request_names[] = {"a transaction on lists", "lists by MGET", "an append",
                                         "a list", "the last state of lists"};
 
-struct scribe {
-    enum ask what;
+struct list_client {
+    enum request_kind kind;
     struct cycles_op op[READS_MAX];
     uint32_t ops;
     uint64_t call;
     char age[24]; /* for BEGIN RETRY, as the last TXNABORT named it; or empty */
 
-    bool wants;                /* it must get a transaction done */
-    uint32_t last_from, lasts; /* keys whose last state it is to read */
+    bool progress_required;                /* it must get a transaction done */
+    uint32_t final_first_key, final_key_count; /* keys whose last state it is to read */
 };
 
 struct append_list {
@@ -33,43 +33,43 @@ struct append_list {
     uint32_t appends;
 };
 
-struct append_work {
-    struct callers scribes; /* the id of one is that of its scribe */
-    struct scribe scribe[CALLERS_MAX];
+struct append_workload {
+    struct client_pool pool; /* the id of one is that of its scribe */
+    struct list_client client[POOL_CLIENTS_MAX];
     struct append_list list[LISTS_MAX];
     uint32_t lists, appends_max;
-    char (*name)[CALLER_KEY_MAX]; /* [key] */
+    char (*name)[SIM_KEY_MAX]; /* [key] */
     uint32_t keys, capacity;
     uint32_t value; /* the last one that was appended */
     uint64_t time;  /* counts what is sent and answered */
     struct cycles_history *history;
     struct buf values; /* of the reads in one answer */
-    uint32_t lasts;    /* so many keys' last state somebody is to read */
-    bool quiet, ends;
-    bool pushes; /* they are lists of Redis; else strings, to which is appended */
+    uint32_t final_keys_assigned;    /* so many keys' last state somebody is to read */
+    bool quiet, final_reads;
+    bool uses_redis_lists; /* they are lists of Redis; else strings, to which is appended */
 };
 
-static uint64_t draw(struct append_work *a, uint64_t min, uint64_t max)
+static uint64_t draw(struct append_workload *a, uint64_t min, uint64_t max)
 {
-    return callers_draw(&a->scribes, min, max);
+    return client_pool_draw(&a->pool, min, max);
 }
 
 /* ---- lists ---- */
 
-static void list_begin(struct append_work *a, uint32_t i)
+static void list_begin(struct append_workload *a, uint32_t i)
 {
-    char prefix[CALLER_KEY_MAX / 2];
+    char prefix[SIM_KEY_MAX / 2];
     if (a->keys == a->capacity) {
         a->capacity = a->capacity ? 2 * a->capacity : 64;
         a->name = mem_realloc(a->name, a->capacity * sizeof *a->name);
     }
     snprintf(prefix, sizeof prefix, "list%u", a->keys);
-    caller_key(a->name[a->keys], prefix, i, a->lists);
+    sim_key_in_range(a->name[a->keys], prefix, i, a->lists);
     a->list[i] = (struct append_list){.key = a->keys++};
-    SIM_COUNT(a->scribes.s, lists);
+    SIM_COUNT(a->pool.s, lists);
 }
 
-static struct cycles_op op_draw(struct append_work *a, bool append)
+static struct cycles_op op_draw(struct append_workload *a, bool append)
 {
     uint32_t i = (uint32_t)draw(a, 0, a->lists - 1);
     if (a->list[i].appends >= a->appends_max) list_begin(a, i);
@@ -83,91 +83,91 @@ static struct cycles_op op_draw(struct append_work *a, bool append)
 
 /* ---- requests ---- */
 
-static void put_op(struct append_work *a, struct caller *c, const struct cycles_op *op)
+static void put_op(struct append_workload *a, struct sim_client *c, const struct cycles_op *op)
 {
     char value[12];
-    snprintf(value, sizeof value, a->pushes ? "%u" : "%u,", op->value);
+    snprintf(value, sizeof value, a->uses_redis_lists ? "%u" : "%u,", op->value);
     if (op->append) {
-        caller_put(c, a->pushes ? "RPUSH" : "APPEND", a->name[op->key], value);
-    } else if (a->pushes) {
-        caller_put_head(c, 4);
-        caller_put_word(c, "LRANGE"), caller_put_word(c, a->name[op->key]);
-        caller_put_word(c, "0"), caller_put_word(c, "-1");
-        caller_put_end(c);
+        sim_client_put(c, a->uses_redis_lists ? "RPUSH" : "APPEND", a->name[op->key], value);
+    } else if (a->uses_redis_lists) {
+        sim_client_put_head(c, 4);
+        sim_client_put_arg(c, "LRANGE"), sim_client_put_arg(c, a->name[op->key]);
+        sim_client_put_arg(c, "0"), sim_client_put_arg(c, "-1");
+        sim_client_put_end(c);
     } else {
-        caller_put(c, "GET", a->name[op->key], NULL);
+        sim_client_put(c, "GET", a->name[op->key], NULL);
     }
 }
 
-static void put_transaction(struct append_work *a, struct caller *c, struct scribe *t)
+static void put_transaction(struct append_workload *a, struct sim_client *c, struct list_client *t)
 {
     t->ops = (uint32_t)draw(a, 1, OPS_MAX);
-    if (c->opened && *t->age)
-        caller_put(c, "BEGIN", "RETRY", t->age);
+    if (c->interactive && *t->age)
+        sim_client_put(c, "BEGIN", "RETRY", t->age);
     else
-        caller_put(c, c->opened ? "BEGIN" : "MULTI", NULL, NULL);
+        sim_client_put(c, c->interactive ? "BEGIN" : "MULTI", NULL, NULL);
 
     for (uint32_t i = 0; i < t->ops; i++) {
         t->op[i] = op_draw(a, draw(a, 0, 1));
         put_op(a, c, &t->op[i]);
     }
-    caller_put(c, c->opened ? "COMMIT" : "EXEC", NULL, NULL);
+    sim_client_put(c, c->interactive ? "COMMIT" : "EXEC", NULL, NULL);
 }
 
-static void put_reads(struct append_work *a, struct caller *c, struct scribe *t)
+static void put_reads(struct append_workload *a, struct sim_client *c, struct list_client *t)
 {
-    bool last = t->what == ASK_LAST_READS;
-    t->ops = last ? t->lasts : (uint32_t)draw(a, 2, OPS_MAX);
+    bool last = t->kind == REQ_LAST_READS;
+    t->ops = last ? t->final_key_count : (uint32_t)draw(a, 2, OPS_MAX);
     for (uint32_t i = 0; i < t->ops; i++)
-        t->op[i] = last ? (struct cycles_op){.key = t->last_from + i} : op_draw(a, false);
-    if (a->pushes) {
-        caller_put(c, "MULTI", NULL, NULL);
+        t->op[i] = last ? (struct cycles_op){.key = t->final_first_key + i} : op_draw(a, false);
+    if (a->uses_redis_lists) {
+        sim_client_put(c, "MULTI", NULL, NULL);
         for (uint32_t i = 0; i < t->ops; i++) put_op(a, c, &t->op[i]);
-        caller_put(c, "EXEC", NULL, NULL);
+        sim_client_put(c, "EXEC", NULL, NULL);
         return;
     }
-    caller_put_head(c, 1 + t->ops);
-    caller_put_word(c, "MGET");
-    for (uint32_t i = 0; i < t->ops; i++) caller_put_word(c, a->name[t->op[i].key]);
-    caller_put_end(c);
+    sim_client_put_head(c, 1 + t->ops);
+    sim_client_put_arg(c, "MGET");
+    for (uint32_t i = 0; i < t->ops; i++) sim_client_put_arg(c, a->name[t->op[i].key]);
+    sim_client_put_end(c);
 }
 
 /* A scribe that has no keys to read for the last time takes the next ones. False: there are none.
  */
-static bool take_lasts(struct append_work *a, struct scribe *t)
+static bool assign_final_keys(struct append_workload *a, struct list_client *t)
 {
-    if (t->lasts) return true;
-    t->last_from = a->lasts;
-    t->lasts = a->keys - a->lasts < READS_MAX ? a->keys - a->lasts : READS_MAX;
-    a->lasts += t->lasts;
-    return t->lasts;
+    if (t->final_key_count) return true;
+    t->final_first_key = a->final_keys_assigned;
+    t->final_key_count = a->keys - a->final_keys_assigned < READS_MAX ? a->keys - a->final_keys_assigned : READS_MAX;
+    a->final_keys_assigned += t->final_key_count;
+    return t->final_key_count;
 }
 
-static enum ask draw_ask(struct append_work *a, const struct scribe *t)
+static enum request_kind draw_request_kind(struct append_workload *a, const struct list_client *t)
 {
-    if (a->ends) return ASK_LAST_READS;
-    if (t->wants) return ASK_TRANSACTION;
-    uint64_t dice = draw(a, 0, 99);
-    if (dice < 70) return ASK_TRANSACTION;
-    if (dice < 82) return ASK_READS;
-    return dice < 91 ? ASK_APPEND : ASK_READ;
+    if (a->final_reads) return REQ_LAST_READS;
+    if (t->progress_required) return REQ_TRANSACTION;
+    uint64_t roll = draw(a, 0, 99);
+    if (roll < 70) return REQ_TRANSACTION;
+    if (roll < 82) return REQ_READS;
+    return roll < 91 ? REQ_APPEND : REQ_READ;
 }
 
-static bool scribe_ask(void *ctx, struct caller *c)
+static bool next_request(void *ctx, struct sim_client *c)
 {
-    struct append_work *a = ctx;
-    struct scribe *t = &a->scribe[c->id];
-    if (a->ends ? !take_lasts(a, t) : a->quiet) return false;
-    t->what = draw_ask(a, t);
+    struct append_workload *a = ctx;
+    struct list_client *t = &a->client[c->id];
+    if (a->final_reads ? !assign_final_keys(a, t) : a->quiet) return false;
+    t->kind = draw_request_kind(a, t);
     t->call = ++a->time;
-    bool opens = t->what == ASK_TRANSACTION && draw(a, 0, 99) < 40;
-    (opens ? caller_begin_open : caller_begin)(c, ask_names[t->what]);
-    if (opens) SIM_COUNT(a->scribes.s, lists_opened);
-    if (t->what == ASK_TRANSACTION) {
+    bool opens = t->kind == REQ_TRANSACTION && draw(a, 0, 99) < 40;
+    (opens ? sim_client_begin_interactive : sim_client_begin)(c, request_names[t->kind]);
+    if (opens) SIM_COUNT(a->pool.s, lists_opened);
+    if (t->kind == REQ_TRANSACTION) {
         put_transaction(a, c, t);
-    } else if (t->what == ASK_APPEND || t->what == ASK_READ) {
+    } else if (t->kind == REQ_APPEND || t->kind == REQ_READ) {
         t->ops = 1;
-        t->op[0] = op_draw(a, t->what == ASK_APPEND);
+        t->op[0] = op_draw(a, t->kind == REQ_APPEND);
         put_op(a, c, &t->op[0]);
     } else {
         put_reads(a, c, t);
@@ -198,13 +198,13 @@ static bool read_list(struct bytes text, struct buf *out, uint32_t *count)
 }
 
 /* An array of numbers. */
-static bool read_items(struct bytes whole, struct buf *out, uint32_t *count)
+static bool read_items(struct bytes raw, struct buf *out, uint32_t *count)
 {
-    struct reply_view v = reply_read(whole);
+    struct reply_view v = reply_read(raw);
     struct bytes item[APPENDS_MAX];
     if (v.kind != REPLY_MANY || v.number > APPENDS_MAX) return false;
     *count = (uint32_t)v.number;
-    if (!reply_items(whole, item, *count)) return false;
+    if (!reply_items(raw, item, *count)) return false;
     for (uint32_t i = 0; i < *count; i++) {
         int64_t number;
         if (!bytes_to_i64(reply_read(item[i]).text, &number)) return false;
@@ -214,48 +214,48 @@ static bool read_items(struct bytes whole, struct buf *out, uint32_t *count)
     return true;
 }
 
-static bool read_answer(struct append_work *a, struct cycles_op *op, struct bytes whole)
+static bool parse_op_reply(struct append_workload *a, struct cycles_op *op, struct bytes raw)
 {
-    struct reply_view v = reply_read(whole);
+    struct reply_view v = reply_read(raw);
     if (op->append) return v.kind == REPLY_NUMBER;
-    if (a->pushes) return read_items(whole, &a->values, &op->count);
+    if (a->uses_redis_lists) return read_items(raw, &a->values, &op->count);
     if (v.kind != REPLY_NIL && v.kind != REPLY_TEXT) return false;
     return read_list(v.kind == REPLY_NIL ? (struct bytes){0} : v.text, &a->values, &op->count);
 }
 
-static bool read_answers(struct append_work *a, struct scribe *t, struct bytes whole)
+static bool parse_replies(struct append_workload *a, struct list_client *t, struct bytes raw)
 {
-    struct bytes item[READS_MAX] = {whole};
-    bool one = t->what == ASK_APPEND || t->what == ASK_READ;
+    struct bytes item[READS_MAX] = {raw};
+    bool one = t->kind == REQ_APPEND || t->kind == REQ_READ;
     uint32_t at = 0;
     buf_clear(&a->values);
-    if (!one && !reply_items(whole, item, t->ops)) return false;
+    if (!one && !reply_items(raw, item, t->ops)) return false;
     for (uint32_t i = 0; i < t->ops; i++)
-        if (!read_answer(a, &t->op[i], item[i])) return false;
+        if (!parse_op_reply(a, &t->op[i], item[i])) return false;
     for (uint32_t i = 0; i < t->ops; at += t->op[i++].count)
         t->op[i].values =
             a->values.size ? (const uint32_t *)(const void *)a->values.data + at : NULL;
     return true;
 }
 
-static void scribe_note(struct append_work *a, uint32_t id, enum cycles_outcome outcome)
+static void record_transaction(struct append_workload *a, uint32_t id, enum cycles_outcome outcome)
 {
     static const char *const outcomes[] = {"committed", "aborted", "of unknown outcome"};
-    const struct sim *s = a->scribes.s;
-    const struct scribe *t = &a->scribe[id];
+    const struct sim *s = a->pool.s;
+    const struct list_client *t = &a->client[id];
     struct cycles_txn txn = {.client = id, .outcome = outcome, .call = t->call, .ret = ++a->time};
     txn.op = t->op, txn.ops = t->ops;
     uint32_t number = cycles_add(a->history, &txn);
-    world_say(s->w, s->clients_host, "scribe %u, node %u: T%u, %s, is %s", id,
-              a->scribes.caller[id].node + 1, number, ask_names[t->what], outcomes[outcome]);
+    world_log(s->w, s->clients_host, "scribe %u, node %u: T%u, %s, is %s", id,
+              a->pool.client[id].node + 1, number, request_names[t->kind], outcomes[outcome]);
 }
 
 /* Only who begins again as the error says is promised to win in the end. */
-static void note_age(struct scribe *t, struct bytes error)
+static void note_age(struct list_client *t, struct bytes error)
 {
     static const char advice[] = "BEGIN RETRY ";
     size_t digits = 0, at = 0;
-    while (at < error.size && !bytes_begins(bytes_of(error.data + at, error.size - at), advice))
+    while (at < error.size && !bytes_starts_with(bytes_of(error.data + at, error.size - at), advice))
         at++;
     for (at += sizeof advice - 1;
          at < error.size && error.data[at] != ' ' && digits + 1 < sizeof t->age; at++)
@@ -263,98 +263,98 @@ static void note_age(struct scribe *t, struct bytes error)
     t->age[digits] = 0;
 }
 
-static void scribe_ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
+static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
-    struct append_work *a = ctx;
-    struct scribe *t = &a->scribe[c->id];
-    if (c->opened) note_age(t, whole);
-    if (how == CALLER_REFUSED) {
-        SIM_COUNT(a->scribes.s, lists_refused);
-        scribe_note(a, c->id, CYCLES_ABORTED);
-    } else if (how == CALLER_UNKNOWN) {
-        SIM_COUNT(a->scribes.s, lists_unknown);
-        scribe_note(a, c->id, CYCLES_UNKNOWN);
-    } else if (!read_answers(a, t, whole)) {
-        caller_strange(c, whole);
+    struct append_workload *a = ctx;
+    struct list_client *t = &a->client[c->id];
+    if (c->interactive) note_age(t, raw);
+    if (how == OUTCOME_REJECTED) {
+        SIM_COUNT(a->pool.s, lists_refused);
+        record_transaction(a, c->id, CYCLES_ABORTED);
+    } else if (how == OUTCOME_UNKNOWN) {
+        SIM_COUNT(a->pool.s, lists_unknown);
+        record_transaction(a, c->id, CYCLES_UNKNOWN);
+    } else if (!parse_replies(a, t, raw)) {
+        sim_client_fail_protocol(c, raw);
     } else {
-        SIM_COUNT(a->scribes.s, lists_done);
-        scribe_note(a, c->id, CYCLES_COMMITTED);
-        if (t->what == ASK_TRANSACTION) t->wants = false;
-        if (t->what == ASK_LAST_READS) t->lasts = 0;
+        SIM_COUNT(a->pool.s, lists_done);
+        record_transaction(a, c->id, CYCLES_COMMITTED);
+        if (t->kind == REQ_TRANSACTION) t->progress_required = false;
+        if (t->kind == REQ_LAST_READS) t->final_key_count = 0;
     }
 }
 
-void append_judge(struct append_work *a)
+void append_check_history(struct append_workload *a)
 {
     struct buf why = {0};
     if (!a) return;
     enum cycles_anomaly found = cycles_check(a->history, &why);
     if (found)
-        sim_fail(a->scribes.s, SIM_ISOLATION, "%s: %.*s", cycles_anomaly_name(found), (int)why.size,
+        sim_fail(a->pool.s, SIM_ISOLATION, "%s: %.*s", cycles_anomaly_name(found), (int)why.size,
                  (const char *)why.data);
     buf_deinit(&why);
 }
 
 /* ---- life ---- */
 
-static const struct caller_owner scribe_owner = {"scribe", 'L', scribe_ask, scribe_ended,
-                                                 .anywhere = true};
+static const struct client_ops ops_table = {"scribe", 'L', next_request, on_result,
+                                                 .any_database = true};
 
-struct append_work *append_new(struct sim *s)
+struct append_workload *append_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6c69737473));
     if (prng_below(&random, 4)) return NULL;
-    struct append_work *a = mem_zalloc(sizeof *a);
-    a->scribes = (struct callers){.owner = &scribe_owner, .ctx = a, .random = random};
-    a->scribes.count = (uint32_t)draw(a, 2, CALLERS_MAX);
+    struct append_workload *a = mem_zalloc(sizeof *a);
+    a->pool = (struct client_pool){.ops = &ops_table, .ctx = a, .random = random};
+    a->pool.count = (uint32_t)draw(a, 2, POOL_CLIENTS_MAX);
     a->lists = (uint32_t)draw(a, 2, LISTS_MAX);
     a->appends_max = (uint32_t)draw(a, APPENDS_MIN, APPENDS_MAX);
-    a->pushes = draw(a, 0, 1);
+    a->uses_redis_lists = draw(a, 0, 1);
     a->history = cycles_new();
-    callers_start(&a->scribes, s);
+    client_pool_start(&a->pool, s);
     for (uint32_t i = 0; i < a->lists; i++) list_begin(a, i);
     SIM_COUNT(s, scribes);
     return a;
 }
 
-void append_free(struct append_work *a)
+void append_free(struct append_workload *a)
 {
     if (!a) return;
-    callers_deinit(&a->scribes);
+    client_pool_deinit(&a->pool);
     cycles_free(a->history);
     buf_deinit(&a->values);
     mem_free(a->name);
     mem_free(a);
 }
 
-void append_demand(struct append_work *a)
+void append_require_progress(struct append_workload *a)
 {
     if (!a) return;
-    for (uint32_t i = 0; i < a->scribes.count; i++) a->scribe[i].wants = true;
-    callers_wait_long(&a->scribes);
+    for (uint32_t i = 0; i < a->pool.count; i++) a->client[i].progress_required = true;
+    client_pool_extend_timeout(&a->pool);
 }
 
-void append_quiet(struct append_work *a)
+void append_stop_requests(struct append_workload *a)
 {
     if (a) a->quiet = true;
 }
 
-void append_demand_reads(struct append_work *a)
+void append_require_final_reads(struct append_workload *a)
 {
     if (!a) return;
-    a->ends = true;
-    io_wake(a->scribes.io);
+    a->final_reads = true;
+    io_wake(a->pool.io);
 }
 
-bool append_satisfied(const struct append_work *a, char *missing, size_t size)
+bool append_made_progress(const struct append_workload *a, char *missing, size_t size)
 {
-    for (uint32_t i = 0; a && i < a->scribes.count; i++) {
-        const struct scribe *t = &a->scribe[i];
-        bool asks = a->scribes.caller[i].asks; /* others may have read what it appends */
-        if (!t->wants && !(a->ends && (asks || t->lasts || a->lasts < a->keys))) continue;
+    for (uint32_t i = 0; a && i < a->pool.count; i++) {
+        const struct list_client *t = &a->client[i];
+        bool in_flight = a->pool.client[i].request_name; /* others may have read what it appends */
+        if (!t->progress_required && !(a->final_reads && (in_flight || t->final_key_count || a->final_keys_assigned < a->keys))) continue;
         snprintf(missing, size, "scribe %u got no answer to %s %s", i,
-                 ask_names[t->wants ? ASK_TRANSACTION : ASK_LAST_READS], a->scribes.caller[i].said);
+                 request_names[t->progress_required ? REQ_TRANSACTION : REQ_LAST_READS], a->pool.client[i].last_error);
         return false;
     }
     return true;

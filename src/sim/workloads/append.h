@@ -14,16 +14,16 @@
 #include <stddef.h>
 
 struct sim;
-struct append_work;
+struct append_workload;
 
 /* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
  * functions below. */
-struct append_work *append_new(struct sim *s);
-void append_free(struct append_work *a);         /* after workload_free */
-void append_demand(struct append_work *a);       /* each scribe must get one transaction done */
-void append_quiet(struct append_work *a);        /* no new requests */
-void append_demand_reads(struct append_work *a); /* of every list that there ever was */
-bool append_satisfied(const struct append_work *a, char *missing, size_t size);
-void append_judge(struct append_work *a);
+struct append_workload *append_new(struct sim *s);
+void append_free(struct append_workload *a);         /* after workload_free */
+void append_require_progress(struct append_workload *a);       /* each scribe must get one transaction done */
+void append_stop_requests(struct append_workload *a);        /* no new requests */
+void append_require_final_reads(struct append_workload *a); /* of every list that there ever was */
+bool append_made_progress(const struct append_workload *a, char *missing, size_t size);
+void append_check_history(struct append_workload *a);
 
 #endif

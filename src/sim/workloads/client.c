@@ -3,210 +3,210 @@
 #include "ring/slot.h"
 #include "sim/workloads/reply.h"
 
-uint64_t callers_draw(struct callers *all, uint64_t min, uint64_t max)
+uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max)
 {
-    return min + prng_below(&all->random, max - min + 1);
+    return min + prng_below(&pool->random, max - min + 1);
 }
 
 /* ---- requests ---- */
 
-void caller_put_head(struct caller *c, uint32_t words)
+void sim_client_put_head(struct sim_client *c, uint32_t args)
 {
-    ASSERT(c->commands < CALLER_COMMANDS_MAX);
-    buf_printf(&c->text, "*%u\r\n", words);
+    ASSERT(c->commands < SIM_CLIENT_COMMANDS_MAX);
+    buf_printf(&c->text, "*%u\r\n", args);
 }
 
-void caller_put_word(struct caller *c, const char *word)
+void sim_client_put_arg(struct sim_client *c, const char *arg)
 {
-    buf_printf(&c->text, "$%zu\r\n%s\r\n", strlen(word), word);
+    buf_printf(&c->text, "$%zu\r\n%s\r\n", strlen(arg), arg);
 }
 
-void caller_put_end(struct caller *c)
+void sim_client_put_end(struct sim_client *c)
 {
     c->end[c->commands++] = c->text.size;
 }
 
-void caller_put(struct caller *c, const char *name, const char *key, const char *value)
+void sim_client_put(struct sim_client *c, const char *name, const char *key, const char *value)
 {
-    caller_put_head(c, 1 + (key != NULL) + (value != NULL));
-    caller_put_word(c, name);
-    if (key) caller_put_word(c, key);
-    if (value) caller_put_word(c, value);
-    caller_put_end(c);
+    sim_client_put_head(c, 1 + (key != NULL) + (value != NULL));
+    sim_client_put_arg(c, name);
+    if (key) sim_client_put_arg(c, key);
+    if (value) sim_client_put_arg(c, value);
+    sim_client_put_end(c);
 }
 
-void caller_begin(struct caller *c, const char *asks)
+void sim_client_begin(struct sim_client *c, const char *request_name)
 {
-    ASSERT(!c->asks);
+    ASSERT(!c->request_name);
     buf_clear(&c->text);
-    c->asks = asks;
-    c->commands = c->sent = c->answered = 0;
-    c->refusal[0] = 0;
-    c->step_by_step = prng_chance(&c->all->random, c->all->step_ppm);
-    c->opened = false;
+    c->request_name = request_name;
+    c->commands = c->sent = c->replies_received = 0;
+    c->first_error[0] = 0;
+    c->step_by_step = prng_chance(&c->pool->random, c->pool->step_ppm);
+    c->interactive = false;
     c->pause_after = 0;
     c->pause_ns = 0;
 }
 
-void caller_begin_open(struct caller *c, const char *asks)
+void sim_client_begin_interactive(struct sim_client *c, const char *request_name)
 {
-    caller_begin(c, asks);
+    sim_client_begin(c, request_name);
     buf_clear(&c->replies);
-    c->step_by_step = c->opened = true;
+    c->step_by_step = c->interactive = true;
 }
 
 /* Sends the next commands of the request. */
-static void caller_send(struct caller *c)
+static void sim_client_send(struct sim_client *c)
 {
     uint32_t until = c->step_by_step ? c->sent + 1 : c->commands;
     size_t start = c->sent ? c->end[c->sent - 1] : 0;
     ASSERT(c->sent < until && until <= c->commands);
     buf_append(io_conn_out(c->conn), c->text.data + start, c->end[until - 1] - start);
     c->sent = until;
-    c->asked_at = io_now(c->all->io);
+    c->sent_at = io_now(c->pool->io);
 }
 
 /* ---- answers ---- */
 
 /* Errors that say: nothing was done. */
-static bool is_refusal(struct bytes text)
+static bool is_rejection(struct bytes text)
 {
-    static const char *const words[] = {"TRYAGAIN",         "CLUSTERDOWN", "OOM",
+    static const char *const prefixes[] = {"TRYAGAIN",         "CLUSTERDOWN", "OOM",
                                         "LOADING",          "BUSY",        "MASTERDOWN",
                                         "READONLY",         "INUSE",       "TXNABORT",
                                         "EXECABORT",        "NOSNAPSHOT",  "ERR there are 32",
                                         "ERR there are 16", "IOERR",       "ERR RETRY"};
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++)
-        if (bytes_begins(text, words[i])) return true;
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+        if (bytes_starts_with(text, prefixes[i])) return true;
     return false;
 }
 
-void caller_strange(struct caller *c, struct bytes whole)
+void sim_client_fail_protocol(struct sim_client *c, struct bytes raw)
 {
-    sim_fail(c->all->s, SIM_PROTOCOL, "%s %u got a strange reply to %s from node %u: %.*s",
-             c->all->owner->name, c->id, c->asks ? c->asks : "nothing", c->node + 1,
-             (int)(whole.size < 100 ? whole.size : 100), (const char *)whole.data);
+    sim_fail(c->pool->s, SIM_PROTOCOL, "%s %u got a strange reply to %s from node %u: %.*s",
+             c->pool->ops->label, c->id, c->request_name ? c->request_name : "nothing", c->node + 1,
+             (int)(raw.size < 100 ? raw.size : 100), (const char *)raw.data);
 }
 
-static void caller_ended(struct caller *c, enum caller_outcome how, struct bytes whole)
+static void sim_client_ended(struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
-    c->all->owner->ended(c->all->ctx, c, how, whole);
-    c->asks = NULL;
+    c->pool->ops->on_result(c->pool->ctx, c, how, raw);
+    c->request_name = NULL;
     c->resume_at = 0;
 }
 
 /* No answer. What was not sent whole is not done. */
-static void caller_unanswered(struct caller *c)
+static void sim_client_no_reply(struct sim_client *c)
 {
-    if (!c->asks) return;
-    caller_ended(c, c->sent < c->commands ? CALLER_REFUSED : CALLER_UNKNOWN, (struct bytes){0});
+    if (!c->request_name) return;
+    sim_client_ended(c, c->sent < c->commands ? OUTCOME_REJECTED : OUTCOME_UNKNOWN, (struct bytes){0});
 }
 
-static void caller_refusal(struct caller *c, struct bytes text)
+static void sim_client_note_error(struct sim_client *c, struct bytes text)
 {
-    if (!c->refusal[0])
-        snprintf(c->refusal, sizeof c->refusal, "%.*s", (int)text.size, (const char *)text.data);
+    if (!c->first_error[0])
+        snprintf(c->first_error, sizeof c->first_error, "%.*s", (int)text.size, (const char *)text.data);
 }
 
 /* The last reply is an error. */
-static void caller_failed(struct caller *c, struct bytes text)
+static void sim_client_failed(struct sim_client *c, struct bytes text)
 {
-    struct callers *all = c->all;
-    caller_refusal(c, text);
-    memcpy(c->said, c->refusal, sizeof c->said);
-    world_say(all->s->w, all->s->clients_host, "%s %u, node %u: %s: %s", all->owner->name, c->id,
-              c->node + 1, c->asks, c->refusal);
-    c->next_at = io_now(all->io) + callers_draw(all, 5, 80) * MILLISECOND;
-    c->leaves |= all->s->calm && bytes_begins(bytes_str(c->refusal), "CLUSTERDOWN this");
-    if (bytes_begins(text, "UNKNOWN"))
-        caller_unanswered(c);
+    struct client_pool *pool = c->pool;
+    sim_client_note_error(c, text);
+    memcpy(c->last_error, c->first_error, sizeof c->last_error);
+    world_log(pool->s->w, pool->s->clients_host, "%s %u, node %u: %s: %s", pool->ops->label, c->id,
+              c->node + 1, c->request_name, c->first_error);
+    c->next_at = io_now(pool->io) + client_pool_draw(pool, 5, 80) * MILLISECOND;
+    c->switch_node |= pool->s->faults_ended && bytes_starts_with(bytes_str(c->first_error), "CLUSTERDOWN this");
+    if (bytes_starts_with(text, "UNKNOWN"))
+        sim_client_no_reply(c);
     else
-        caller_ended(c, CALLER_REFUSED, text);
+        sim_client_ended(c, OUTCOME_REJECTED, text);
 }
 
 /* A reply to MULTI, or to a command of the transaction, which then may be refused. */
-static void caller_goes_on(struct caller *c, struct bytes whole)
+static void sim_client_continue_multi(struct sim_client *c, struct bytes raw)
 {
-    struct reply_view v = reply_read(whole);
-    struct bytes expected = c->answered == 1 ? BYTES("OK") : BYTES("QUEUED");
-    if (v.kind == REPLY_ERROR && c->answered > 1 && is_refusal(v.text)) {
-        caller_refusal(c, v.text);
+    struct reply_view v = reply_read(raw);
+    struct bytes expected = c->replies_received == 1 ? BYTES("OK") : BYTES("QUEUED");
+    if (v.kind == REPLY_ERROR && c->replies_received > 1 && is_rejection(v.text)) {
+        sim_client_note_error(c, v.text);
     } else if (v.kind != REPLY_TEXT || !bytes_equal(v.text, expected)) {
-        caller_strange(c, whole);
+        sim_client_fail_protocol(c, raw);
         return;
     }
-    if (c->sent == c->answered) caller_send(c);
+    if (c->sent == c->replies_received) sim_client_send(c);
 }
 
 /* The same between BEGIN and COMMIT: who is refused has to end it. */
-static void caller_goes_on_open(struct caller *c, struct bytes whole)
+static void sim_client_continue_interactive(struct sim_client *c, struct bytes raw)
 {
-    struct reply_view v = reply_read(whole);
-    if (v.kind == REPLY_ERROR && is_refusal(v.text)) {
-        c->leaves = true;
-        caller_failed(c, v.text);
+    struct reply_view v = reply_read(raw);
+    if (v.kind == REPLY_ERROR && is_rejection(v.text)) {
+        c->switch_node = true;
+        sim_client_failed(c, v.text);
     } else if (v.kind == REPLY_ERROR) {
-        caller_strange(c, whole);
+        sim_client_fail_protocol(c, raw);
     } else {
-        if (c->answered > 1) buf_append_bytes(&c->replies, whole);
-        if (c->answered == c->pause_after)
-            c->resume_at = io_now(c->all->io) + c->pause_ns;
+        if (c->replies_received > 1) buf_append_bytes(&c->replies, raw);
+        if (c->replies_received == c->pause_after)
+            c->resume_at = io_now(c->pool->io) + c->pause_ns;
         else
-            caller_send(c);
+            sim_client_send(c);
     }
 }
 
 /* Of what BEGIN and COMMIT enclosed, one array as EXEC's. */
-static void caller_committed(struct caller *c)
+static void sim_client_committed(struct sim_client *c)
 {
-    struct buf whole = {0};
-    buf_printf(&whole, "*%u\r\n", c->commands - 2);
-    buf_append_bytes(&whole, buf_bytes(&c->replies));
-    caller_ended(c, CALLER_DONE, buf_bytes(&whole));
-    buf_deinit(&whole);
+    struct buf raw = {0};
+    buf_printf(&raw, "*%u\r\n", c->commands - 2);
+    buf_append_bytes(&raw, buf_bytes(&c->replies));
+    sim_client_ended(c, OUTCOME_DONE, buf_bytes(&raw));
+    buf_deinit(&raw);
 }
 
-static void caller_answered(struct caller *c, struct bytes whole)
+static void sim_client_on_reply(struct sim_client *c, struct bytes raw)
 {
-    struct reply_view v = reply_read(whole);
-    world_note(c->all->s->w, c->all->owner->note, c->id, hash64(whole, 0));
-    c->asked_at = io_now(c->all->io);
-    c->answered++;
-    if (c->answered < c->commands)
-        (c->opened ? caller_goes_on_open : caller_goes_on)(c, whole);
-    else if (v.kind != REPLY_ERROR && c->opened)
-        caller_committed(c);
+    struct reply_view v = reply_read(raw);
+    world_hash_event(c->pool->s->w, c->pool->ops->hash_tag, c->id, hash64(raw, 0));
+    c->sent_at = io_now(c->pool->io);
+    c->replies_received++;
+    if (c->replies_received < c->commands)
+        (c->interactive ? sim_client_continue_interactive : sim_client_continue_multi)(c, raw);
+    else if (v.kind != REPLY_ERROR && c->interactive)
+        sim_client_committed(c);
     else if (v.kind != REPLY_ERROR)
-        caller_ended(c, CALLER_DONE, whole);
-    else if (is_refusal(v.text) || bytes_begins(v.text, "UNKNOWN"))
-        caller_failed(c, v.text);
-    else if (c->all->owner->takes && c->all->owner->takes(c->all->ctx, c, v.text))
-        caller_ended(c, CALLER_DONE, whole);
+        sim_client_ended(c, OUTCOME_DONE, raw);
+    else if (is_rejection(v.text) || bytes_starts_with(v.text, "UNKNOWN"))
+        sim_client_failed(c, v.text);
+    else if (c->pool->ops->accepts_error && c->pool->ops->accepts_error(c->pool->ctx, c, v.text))
+        sim_client_ended(c, OUTCOME_DONE, raw);
     else
-        caller_strange(c, whole);
+        sim_client_fail_protocol(c, raw);
 }
 
 /* ---- connections ---- */
 
-static void caller_lost(struct caller *c, uint64_t wait)
+static void sim_client_disconnected(struct sim_client *c, uint64_t wait)
 {
-    caller_unanswered(c);
+    sim_client_no_reply(c);
     c->conn = NULL;
-    c->open = c->leaves = false;
-    c->next_at = io_now(c->all->io) + wait;
+    c->open = c->switch_node = false;
+    c->next_at = io_now(c->pool->io) + wait;
 }
 
 static void on_opened(void *ctx, struct io_conn *conn)
 {
-    struct caller *c = ctx;
-    if (c->all->db) buf_printf(io_conn_out(conn), "SELECT %u\r\n", c->all->db);
-    c->open = !c->all->db; /* else once that is answered */
+    struct sim_client *c = ctx;
+    if (c->pool->db) buf_printf(io_conn_out(conn), "SELECT %u\r\n", c->pool->db);
+    c->open = !c->pool->db; /* else once that is answered */
     c->next_at = 0;
 }
 
 static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
 {
-    struct caller *c = ctx;
+    struct sim_client *c = ctx;
     size_t used = 0;
     (void)conn;
     while (used < in.size) {
@@ -217,17 +217,17 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
             c->open = true;
             return in.size;
         }
-        const struct caller_owner *owner = c->all->owner;
-        if (n > 0 && left.data[0] == '>' && owner->pushed &&
-            owner->pushed(c->all->ctx, c, bytes_of(left.data, (size_t)n))) {
+        const struct client_ops *ops = c->pool->ops;
+        if (n > 0 && left.data[0] == '>' && ops->on_push &&
+            ops->on_push(c->pool->ctx, c, bytes_of(left.data, (size_t)n))) {
             used += (size_t)n;
             continue;
         }
-        if (n < 0 || !c->asks || c->answered == c->sent) {
-            caller_strange(c, left);
+        if (n < 0 || !c->request_name || c->replies_received == c->sent) {
+            sim_client_fail_protocol(c, left);
             return in.size;
         }
-        caller_answered(c, (struct bytes){left.data, (size_t)n});
+        sim_client_on_reply(c, (struct bytes){left.data, (size_t)n});
         used += (size_t)n;
     }
     return used;
@@ -235,74 +235,74 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
 
 static void on_closed(void *ctx, struct io_conn *conn, int error)
 {
-    struct caller *c = ctx;
+    struct sim_client *c = ctx;
     (void)conn, (void)error;
-    caller_lost(c, callers_draw(c->all, 1, 60) * MILLISECOND);
+    sim_client_disconnected(c, client_pool_draw(c->pool, 1, 60) * MILLISECOND);
 }
 
-static const struct io_handler caller_handler = {on_opened, on_data, NULL, on_closed};
+static const struct io_handler sim_client_handler = {on_opened, on_data, NULL, on_closed};
 
-static bool may_ask(const struct sim *s, uint32_t host)
+static bool host_is_usable(const struct sim *s, uint32_t host)
 {
     const struct member *m = &s->member[host];
-    return m->state != MEMBER_IDLE && !(s->calm && (m->damaged || m->away));
+    return m->state != MEMBER_IDLE && !(s->faults_ended && (m->damaged || m->isolated));
 }
 
-static void caller_connect(struct caller *c)
+static void sim_client_connect(struct sim_client *c)
 {
-    struct callers *all = c->all;
+    struct client_pool *pool = c->pool;
     char address[32];
-    uint32_t nodes = all->s->nodes, to = (uint32_t)callers_draw(all, 0, nodes - 1);
-    for (uint32_t i = 0; i < nodes && !may_ask(all->s, to); i++) to = (to + 1) % nodes;
+    uint32_t nodes = pool->s->nodes, to = (uint32_t)client_pool_draw(pool, 0, nodes - 1);
+    for (uint32_t i = 0; i < nodes && !host_is_usable(pool->s, to); i++) to = (to + 1) % nodes;
     c->node = to;
-    c->lives++;
+    c->connection_count++;
     snprintf(address, sizeof address, "10.0.0.%u:7000", to + 1);
-    c->conn = io_connect(all->io, address, &caller_handler, c);
+    c->conn = io_connect(pool->io, address, &sim_client_handler, c);
     io_conn_set_limit(c->conn, 16u << 20); /* a job's result */
-    c->asked_at = io_now(all->io);
+    c->sent_at = io_now(pool->io);
 }
 
 /* ---- turns ---- */
 
-static void caller_hang_up(struct caller *c, uint64_t wait)
+static void sim_client_close(struct sim_client *c, uint64_t wait)
 {
     io_conn_close(c->conn, false);
-    caller_lost(c, wait);
+    sim_client_disconnected(c, wait);
 }
 
 /* Returns when to look again. */
-static uint64_t caller_turn(struct caller *c, uint64_t now)
+static uint64_t sim_client_poll(struct sim_client *c, uint64_t now)
 {
-    struct callers *all = c->all;
+    struct client_pool *pool = c->pool;
     if (!c->conn) {
         if (now < c->next_at) return c->next_at;
-        caller_connect(c);
+        sim_client_connect(c);
     }
-    bool idle = c->open && !c->asks;
-    if (idle && c->leaves) {
-        caller_hang_up(c, callers_draw(all, 1, 60) * MILLISECOND);
+    bool idle = c->open && !c->request_name;
+    if (idle && c->switch_node) {
+        sim_client_close(c, client_pool_draw(pool, 1, 60) * MILLISECOND);
         return c->next_at;
     }
     if (idle && now >= c->next_at) {
-        c->next_at = now + callers_draw(all, 1, 2 * all->think_ns);
-        if (all->owner->ask(all->ctx, c)) caller_send(c);
+        c->next_at = now + client_pool_draw(pool, 1, 2 * pool->think_ns);
+        if (pool->ops->next_request(pool->ctx, c)) sim_client_send(c);
     }
-    if (c->open && !c->asks) return c->next_at;
+    if (c->open && !c->request_name) return c->next_at;
     if (now < c->resume_at) return c->resume_at;
-    if (c->resume_at) c->resume_at = 0, caller_send(c);
-    if (now < c->asked_at + all->timeout_ns) return c->asked_at + all->timeout_ns;
-    world_say(all->s->w, all->s->clients_host, "%s %u hears nothing from node %u: %s",
-              all->owner->name, c->id, c->node + 1, c->open ? c->asks : "connect");
-    caller_hang_up(c, callers_draw(all, 0, 30) * MILLISECOND);
+    if (c->resume_at) c->resume_at = 0, sim_client_send(c);
+    if (now < c->sent_at + pool->timeout_ns) return c->sent_at + pool->timeout_ns;
+    world_log(pool->s->w, pool->s->clients_host, "%s %u hears nothing from node %u: %s",
+              pool->ops->label, c->id, c->node + 1, c->open ? c->request_name : "connect");
+    sim_client_close(c, client_pool_draw(pool, 0, 30) * MILLISECOND);
     return c->next_at;
 }
 
-static uint64_t callers_turn(void *ctx, uint64_t now)
+static uint64_t client_pool_poll(void *ctx, uint64_t now)
 {
-    struct callers *all = ctx;
-    uint64_t next = all->others.turn(all->others.ctx, now);
-    for (uint32_t i = 0; i < all->count; i++) {
-        uint64_t at = caller_turn(&all->caller[i], now);
+    struct client_pool *pool = ctx;
+    uint64_t next = pool->previous_client.end_iteration(pool->previous_client.ctx, now);
+    for (uint32_t i = 0; i < pool->count; i++) {
+        uint64_t at = sim_client_poll(&pool->client[i], now);
         if (at < next) next = at;
     }
     return next;
@@ -310,45 +310,45 @@ static uint64_t callers_turn(void *ctx, uint64_t now)
 
 /* ---- life ---- */
 
-void caller_key(char key[CALLER_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts)
+void sim_key_in_range(char key[SIM_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts)
 {
     for (uint32_t i = 0;; i++) {
-        snprintf(key, CALLER_KEY_MAX, "%s:%u", prefix, i);
+        snprintf(key, SIM_KEY_MAX, "%s:%u", prefix, i);
         if ((uint32_t)slot_of(bytes_str(key)) * parts / SLOT_COUNT == part) return;
     }
 }
 
-void callers_start(struct callers *all, struct sim *s)
+void client_pool_start(struct client_pool *pool, struct sim *s)
 {
-    static const uint64_t patience_ms[] = {200, 500, 1000, 3000};
-    ASSERT(all->count <= CALLERS_MAX);
-    all->s = s;
-    if (all->owner->anywhere)
-        all->db = (uint32_t)(hash_mix(s->options.seed + all->owner->note) % 3);
-    all->io = world_io(s->w, s->clients_host);
-    all->think_ns = callers_draw(all, 2, 60) * MILLISECOND;
-    all->timeout_ns =
-        patience_ms[callers_draw(all, 0, 3)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
-    all->step_ppm = callers_draw(all, 0, 1) ? (uint32_t)callers_draw(all, 0, 1000000) : 0;
-    for (uint32_t i = 0; i < all->count; i++) {
-        all->caller[i].all = all;
-        all->caller[i].id = i;
+    static const uint64_t timeouts_ms[] = {200, 500, 1000, 3000};
+    ASSERT(pool->count <= POOL_CLIENTS_MAX);
+    pool->s = s;
+    if (pool->ops->any_database)
+        pool->db = (uint32_t)(hash_mix(s->options.seed + pool->ops->hash_tag) % 3);
+    pool->io = world_io(s->w, s->clients_host);
+    pool->think_ns = client_pool_draw(pool, 2, 60) * MILLISECOND;
+    pool->timeout_ns =
+        timeouts_ms[client_pool_draw(pool, 0, 3)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
+    pool->step_ppm = client_pool_draw(pool, 0, 1) ? (uint32_t)client_pool_draw(pool, 0, 1000000) : 0;
+    for (uint32_t i = 0; i < pool->count; i++) {
+        pool->client[i].pool = pool;
+        pool->client[i].id = i;
     }
-    all->others = all->io->client;
-    ASSERT(all->others.turn);
-    all->io->client = (struct io_client){callers_turn, all};
+    pool->previous_client = pool->io->client;
+    ASSERT(pool->previous_client.end_iteration);
+    pool->io->client = (struct io_client){client_pool_poll, pool};
 }
 
-void callers_deinit(struct callers *all)
+void client_pool_deinit(struct client_pool *pool)
 {
-    for (uint32_t i = 0; i < all->count; i++) {
-        buf_deinit(&all->caller[i].text);
-        buf_deinit(&all->caller[i].replies);
+    for (uint32_t i = 0; i < pool->count; i++) {
+        buf_deinit(&pool->client[i].text);
+        buf_deinit(&pool->client[i].replies);
     }
 }
 
-void callers_wait_long(struct callers *all)
+void client_pool_extend_timeout(struct client_pool *pool)
 {
-    all->timeout_ns = 10 * SECOND;
-    io_wake(all->io);
+    pool->timeout_ns = 10 * SECOND;
+    io_wake(pool->io);
 }

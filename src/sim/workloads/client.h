@@ -9,92 +9,92 @@
 #include "base/prng.h"
 #include "sim/members.h"
 
-#define CALLERS_MAX         5
-#define CALLER_COMMANDS_MAX 24 /* MULTI, ..., EXEC */
-#define CALLER_KEY_MAX      24
+#define POOL_CLIENTS_MAX         5
+#define SIM_CLIENT_COMMANDS_MAX 24 /* MULTI, ..., EXEC */
+#define SIM_KEY_MAX      24
 
-enum caller_outcome {
-    CALLER_DONE,
-    CALLER_REFUSED, /* nothing of it was done, or ever will be */
-    CALLER_UNKNOWN, /* no answer, or one that does not tell */
+enum request_outcome {
+    OUTCOME_DONE,
+    OUTCOME_REJECTED, /* nothing of it was done, or ever will be */
+    OUTCOME_UNKNOWN, /* no answer, or one that does not tell */
 };
 
-struct callers;
+struct client_pool;
 
-struct caller {
-    struct callers *all;
+struct sim_client {
+    struct client_pool *pool;
     uint32_t id, node;
     struct io_conn *conn;
     bool open;
-    uint32_t lives;    /* connections that it had */
-    bool leaves;       /* this node is of no use: another one is asked */
+    uint32_t connection_count;    /* connections that it had */
+    bool switch_node;       /* this node is of no use: another one is asked */
     uint64_t next_at;  /* when to ask again, or to connect */
-    uint64_t asked_at; /* something that is not answered yet */
-    const char *asks;  /* what; NULL: nothing */
+    uint64_t sent_at; /* something that is not answered yet */
+    const char *request_name;  /* what; NULL: nothing */
     struct buf text;
-    size_t end[CALLER_COMMANDS_MAX]; /* of each command, in `text` */
-    uint32_t commands, sent, answered;
+    size_t end[SIM_CLIENT_COMMANDS_MAX]; /* of each command, in `text` */
+    uint32_t commands, sent, replies_received;
     bool step_by_step; /* each command is sent when the one before is answered */
-    bool opened;       /* from BEGIN to COMMIT: each is answered, in `replies` */
+    bool interactive;       /* from BEGIN to COMMIT: each is answered, in `replies` */
     struct buf replies;
     /* An opened one sends nothing for pause_ns after this many answers; 0: no pause. */
     uint32_t pause_after;
     uint64_t pause_ns;
     uint64_t resume_at; /* of a pause that is under way; 0: none is */
-    char refusal[80];   /* of what is asked: the first */
-    char said[80];      /* the last refusal */
+    char first_error[80];   /* of what is asked: the first */
+    char last_error[80];      /* the last refusal */
 };
 
-struct caller_owner {
-    const char *name; /* of a caller: "teller" */
-    uint64_t note;    /* the kind of the notes in the run's hash */
+struct client_ops {
+    const char *label; /* of a caller: "teller" */
+    uint64_t hash_tag;    /* the kind of the notes in the run's hash */
     /* Something new is to be asked: caller_begin, then caller_put. False: nothing. */
-    bool (*ask)(void *ctx, struct caller *c);
+    bool (*next_request)(void *ctx, struct sim_client *c);
     /* It ended so. DONE: `whole` is the last command's reply, and no error; or an array of the
      * replies between BEGIN and COMMIT. */
-    void (*ended)(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole);
+    void (*on_result)(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw);
     /* Is this error, which is no refusal, an answer as good as another (DONE)? NULL: none is. */
-    bool (*takes)(void *ctx, const struct caller *c, struct bytes text);
-    bool anywhere; /* nobody else looks at its keys, so they may be in any database */
+    bool (*accepts_error)(void *ctx, const struct sim_client *c, struct bytes text);
+    bool any_database; /* nobody else looks at its keys, so they may be in any database */
     /* A push has come. False: it is the answer to what was asked. NULL: all are. */
-    bool (*pushed)(void *ctx, struct caller *c, struct bytes whole);
+    bool (*on_push)(void *ctx, struct sim_client *c, struct bytes raw);
 };
 
-struct callers {
+struct client_pool {
     struct sim *s;
-    const struct caller_owner *owner;
+    const struct client_ops *ops;
     void *ctx;
     struct io *io;
-    struct io_client others; /* whose turns go on beside theirs */
+    struct io_client previous_client; /* whose turns go on beside theirs */
     struct prng random;
     uint64_t think_ns, timeout_ns;
     uint32_t db;
     uint32_t step_ppm; /* how often step_by_step */
-    struct caller caller[CALLERS_MAX];
+    struct sim_client client[POOL_CLIENTS_MAX];
     uint32_t count;
 };
 
 /* `all` has its owner, ctx, random and count, and is not moved afterwards. Draws how they behave.
  * After workload_new, which boots the host. */
-void callers_start(struct callers *all, struct sim *s);
-void callers_deinit(struct callers *all);    /* after workload_free */
-void callers_wait_long(struct callers *all); /* from now on they wait for what they are told */
-uint64_t callers_draw(struct callers *all, uint64_t min, uint64_t max);
+void client_pool_start(struct client_pool *pool, struct sim *s);
+void client_pool_deinit(struct client_pool *pool);    /* after workload_free */
+void client_pool_extend_timeout(struct client_pool *pool); /* from now on they wait for what they are told */
+uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max);
 
-void caller_begin(struct caller *c, const char *asks);
+void sim_client_begin(struct sim_client *c, const char *request_name);
 /* The same for what BEGIN and COMMIT enclose. If it is refused, the caller hangs up. */
-void caller_begin_open(struct caller *c, const char *asks);
+void sim_client_begin_interactive(struct sim_client *c, const char *request_name);
 /* A command of up to three words, NULL where there are fewer. */
-void caller_put(struct caller *c, const char *name, const char *key, const char *value);
+void sim_client_put(struct sim_client *c, const char *name, const char *key, const char *value);
 /* A command word by word: the head says how many; the last word ends it. */
-void caller_put_head(struct caller *c, uint32_t words);
-void caller_put_word(struct caller *c, const char *word);
-void caller_put_end(struct caller *c);
+void sim_client_put_head(struct sim_client *c, uint32_t args);
+void sim_client_put_arg(struct sim_client *c, const char *arg);
+void sim_client_put_end(struct sim_client *c);
 /* No client would understand the reply. */
-void caller_strange(struct caller *c, struct bytes whole);
+void sim_client_fail_protocol(struct sim_client *c, struct bytes raw);
 
 /* The first key "prefix:number" in the part-th of `parts` ranges of slots, so that keys of one kind
  * are of as many groups as may be. */
-void caller_key(char key[CALLER_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts);
+void sim_key_in_range(char key[SIM_KEY_MAX], const char *prefix, uint32_t part, uint32_t parts);
 
 #endif

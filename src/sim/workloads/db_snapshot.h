@@ -17,13 +17,13 @@
 #include <stddef.h>
 
 struct sim;
-struct cuts;
+struct snapshot_workload;
 
 /* After bank_new. NULL: this seed has none, which is fine for the functions below. */
-struct cuts *cuts_new(struct sim *s);
-void cuts_free(struct cuts *k);   /* after workload_free, before bank_free */
-void cuts_demand(struct cuts *k); /* one more cut must be made, and read */
-bool cuts_satisfied(const struct cuts *k, char *missing, size_t size);
-void cuts_quiet(struct cuts *k); /* no new requests */
+struct snapshot_workload *snapshot_workload_new(struct sim *s);
+void snapshot_workload_free(struct snapshot_workload *k);   /* after workload_free, before bank_free */
+void snapshot_workload_require_progress(struct snapshot_workload *k); /* one more cut must be made, and read */
+bool snapshot_workload_made_progress(const struct snapshot_workload *k, char *missing, size_t size);
+void snapshot_workload_stop_requests(struct snapshot_workload *k); /* no new requests */
 
 #endif

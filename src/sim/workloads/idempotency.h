@@ -10,14 +10,14 @@
 #include <stddef.h>
 
 struct sim;
-struct askers;
+struct retry_workload;
 
 /* After bank_new. NULL: this seed has none, which is fine for the functions below. */
-struct askers *askers_new(struct sim *s);
-void askers_free(struct askers *a);         /* after workload_free */
-void askers_demand(struct askers *a);       /* each must get one more request answered */
-void askers_demand_looks(struct askers *a); /* each must see all of its collection */
-bool askers_satisfied(const struct askers *a, char *missing, size_t size);
-void askers_quiet(struct askers *a); /* no new requests */
+struct retry_workload *retry_workload_new(struct sim *s);
+void retry_workload_free(struct retry_workload *a);         /* after workload_free */
+void retry_workload_require_progress(struct retry_workload *a);       /* each must get one more request answered */
+void retry_workload_require_final_reads(struct retry_workload *a); /* each must see all of its collection */
+bool retry_workload_made_progress(const struct retry_workload *a, char *missing, size_t size);
+void retry_workload_stop_requests(struct retry_workload *a); /* no new requests */
 
 #endif

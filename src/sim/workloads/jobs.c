@@ -4,52 +4,52 @@
 
 #define READS_MAX 40
 
-static const char *const ask_names[] = {
-    [ASK_CREATE] = "a snapshot for jobs",
-    [ASK_SPLITS] = "its splits",
-    [ASK_SCAN] = "a part of it",
-    [ASK_SUBMIT] = "a job",
-    [ASK_WAIT] = "a job to end",
-    [ASK_CANCEL] = "a job to be cancelled",
-    [ASK_RESULT] = "a job's result",
-    [ASK_AGAIN] = "a job's result again",
-    [ASK_KEYS] = "what a job published",
-    [ASK_FORGET] = "a job to be forgotten",
-    [ASK_DROP] = "the snapshot to go",
-    [ASK_TWIN] = "the other's job",
-    [ASK_LIST] = "which jobs there are",
-    [ASK_END_CANCEL] = "a job to be cancelled in the end",
-    [ASK_HISTORY] = "which jobs have ended",
-    [ASK_END_FORGET] = "a job to be forgotten in the end",
-    [ASK_TIME] = "the time",
-    [ASK_SNAPSHOTS] = "which snapshots there are",
-    [ASK_PUBLISHED] = "which keys jobs have made",
+static const char *const request_names[] = {
+    [REQ_CREATE] = "a snapshot for jobs",
+    [REQ_SPLITS] = "its splits",
+    [REQ_SCAN] = "a part of it",
+    [REQ_SUBMIT] = "a job",
+    [REQ_WAIT] = "a job to end",
+    [REQ_CANCEL] = "a job to be cancelled",
+    [REQ_RESULT] = "a job's result",
+    [REQ_RESULT_AGAIN] = "a job's result again",
+    [REQ_KEYS] = "what a job published",
+    [REQ_FORGET] = "a job to be forgotten",
+    [REQ_DROP] = "the snapshot to go",
+    [REQ_DUPLICATE_SUBMIT] = "the other's job",
+    [REQ_LIST] = "which jobs there are",
+    [REQ_END_CANCEL] = "a job to be cancelled in the end",
+    [REQ_HISTORY] = "which jobs have ended",
+    [REQ_END_FORGET] = "a job to be forgotten in the end",
+    [REQ_TIME] = "the time",
+    [REQ_SNAPSHOTS] = "which snapshots there are",
+    [REQ_PUBLISHED] = "which keys jobs have made",
 };
 
-void clerks_wrong(struct clerks *k, const char *name, const char *what)
+void job_workload_fail(struct job_workload *k, const char *name, const char *problem)
 {
-    sim_fail(k->callers.s, SIM_ATOMICITY, "job %s: %s", name, what);
+    sim_fail(k->pool.s, SIM_ATOMICITY, "job %s: %s", name, problem);
 }
 
 /* ---- the books ---- */
 
-void clerks_enter(struct clerks *k, struct errand *e)
+void job_workload_record_output(struct job_workload *k, struct tracked_job *e)
 {
-    struct book *b = NULL;
+    struct job_output_keys *b = NULL;
     if (!e->into) return;
-    for (uint32_t i = 0; i < k->books && !b; i++)
-        if (strcmp(k->book[i].prefix, e->prefix) == 0) b = &k->book[i];
+    for (uint32_t i = 0; i < k->outputs && !b; i++)
+        if (strcmp(k->output[i].prefix, e->prefix) == 0) b = &k->output[i];
     if (!b) {
-        if (k->books == k->books_capacity) {
-            k->books_capacity = 2 * k->books_capacity + 8;
-            k->book = mem_realloc(k->book, k->books_capacity * sizeof *k->book);
+        if (k->outputs == k->outputs_capacity) {
+            k->outputs_capacity = 2 * k->outputs_capacity + 8;
+            k->output = mem_realloc(k->output, k->outputs_capacity * sizeof *k->output);
         }
-        b = &k->book[k->books++];
-        *b = (struct book){0};
+        b = &k->output[k->outputs++];
+        *b = (struct job_output_keys){0};
         memcpy(b->prefix, e->prefix, sizeof b->prefix);
     }
-    b->must = e->end == ERRAND_DONE;
-    b->may = b->must || e->end == ERRAND_RUNS || e->ghost;
+    b->must_exist = e->state == TRACKED_DONE;
+    b->may_exist = b->must_exist || e->state == TRACKED_RUNNING || e->submit_unresolved;
     if (!e->known || b->known) return;
     b->known = true;
     for (uint32_t i = 0; i < e->expected.count; i++)
@@ -59,48 +59,48 @@ void clerks_enter(struct clerks *k, struct errand *e)
 
 /* ---- rounds ---- */
 
-static void errand_reset(struct errand *e)
+static void tracked_job_reset(struct tracked_job *e)
 {
-    struct bank_cut *bank = e->bank;
+    struct bank_snapshot_check *bank = e->bank;
     jobs_rows_deinit(&e->expected);
     buf_deinit(&e->result);
-    *e = (struct errand){.bank = bank};
+    *e = (struct tracked_job){.bank = bank};
 }
 
-static void draw_plan(struct clerks *k, struct errand *e)
+static void draw_plan(struct job_workload *k, struct tracked_job *e)
 {
     static const enum jobs_kind own[] = {JOBS_BANK, JOBS_BANK, JOBS_SUM, JOBS_TASKS, JOBS_WORDS};
     struct jobs_plan *p = &e->plan;
-    p->kind = e->given ? (enum jobs_kind)clerks_draw(k, 0, JOBS_KINDS - 2)
-                       : own[clerks_draw(k, 0, sizeof own / sizeof *own - 1)];
-    p->tasks = (uint32_t)clerks_draw(k, 1, 7);
-    p->chokes = "acrhlx"[clerks_draw(k, 0, 5)];
-    bool lua = e->given ? p->kind >= JOBS_WORDS : p->kind == JOBS_TASKS;
-    e->into = lua && clerks_draw(k, 0, 2) == 0;
-    e->cancel_after = clerks_draw(k, 0, 4) ? 0 : (uint32_t)clerks_draw(k, 1, 8);
+    p->kind = e->uses_client_snapshot ? (enum jobs_kind)job_workload_draw(k, 0, JOBS_KINDS - 2)
+                       : own[job_workload_draw(k, 0, sizeof own / sizeof *own - 1)];
+    p->tasks = (uint32_t)job_workload_draw(k, 1, 7);
+    p->failing_letter = "acrhlx"[job_workload_draw(k, 0, 5)];
+    bool lua = e->uses_client_snapshot ? p->kind >= JOBS_WORDS : p->kind == JOBS_TASKS;
+    e->into = lua && job_workload_draw(k, 0, 2) == 0;
+    e->cancel_after = job_workload_draw(k, 0, 4) ? 0 : (uint32_t)job_workload_draw(k, 1, 8);
 }
 
 /* In the end: what must be done, for nothing is in its way. */
-static void draw_last(struct clerks *k, struct errand *e)
+static void draw_last(struct job_workload *k, struct tracked_job *e)
 {
-    const struct sim *s = k->callers.s;
-    e->calm = true;
+    const struct sim *s = k->pool.s;
+    e->after_faults = true;
     e->plan.kind = s->latency_ns > LATENCY_MAX ? JOBS_TASKS : JOBS_BANK;
     e->plan.tasks = 5;
 }
 
-static void round_begin(struct clerks *k, struct clerk *w)
+static void round_begin(struct job_workload *k, struct job_client *w)
 {
-    bool given = !k->quiet && clerks_draw(k, 0, 1);
-    w->jobs = k->quiet ? 1 : (uint32_t)clerks_draw(k, 1, ROUND_JOBS_MAX);
+    bool given = !k->quiet && job_workload_draw(k, 0, 1);
+    w->jobs = k->quiet ? 1 : (uint32_t)job_workload_draw(k, 1, ROUND_JOBS_MAX);
     w->at = w->splits = w->split_at = w->tries = 0;
-    w->drops_early = given && clerks_draw(k, 0, 7) == 0;
+    w->drops_early = given && job_workload_draw(k, 0, 7) == 0;
     w->dropped = w->read = false;
     buf_clear(&w->records.blobs);
     for (uint32_t i = 0; i < w->jobs; i++) {
-        struct errand *e = &w->job[i];
-        errand_reset(e);
-        e->given = given;
+        struct tracked_job *e = &w->job[i];
+        tracked_job_reset(e);
+        e->uses_client_snapshot = given;
         if (k->quiet)
             draw_last(k, e);
         else
@@ -108,238 +108,238 @@ static void round_begin(struct clerks *k, struct clerk *w)
         snprintf(e->name, sizeof e->name, "job%u", ++k->serial);
         snprintf(e->prefix, sizeof e->prefix, "into:%u:", k->serial);
     }
-    w->next = given ? ASK_CREATE : ASK_SUBMIT;
+    w->next = given ? REQ_CREATE : REQ_SUBMIT;
 }
 
 /* ---- requests ---- */
 
-static void put_submit(struct clerks *k, struct caller *c, const struct clerk *of, struct errand *e)
+static void put_submit(struct job_workload *k, struct sim_client *c, const struct job_client *of, struct tracked_job *e)
 {
-    const char *word[JOBS_WORDS_MAX];
-    uint32_t count = jobs_plan_words(&e->plan, word);
-    bool given = e->given && e->plan.kind != JOBS_TASKS;
-    if (!e->sent) bank_cut_sent(k->callers.s->bank, e->bank);
+    const char *word[JOBS_ARGS_MAX];
+    uint32_t count = jobs_plan_args(&e->plan, word);
+    bool given = e->uses_client_snapshot && e->plan.kind != JOBS_TASKS;
+    if (!e->sent) bank_snapshot_sent(k->pool.s->bank, e->bank);
     e->sent = true;
-    caller_put_head(c, 3 + count + 2 * e->into + 2 * given);
-    caller_put_word(c, "JOB"), caller_put_word(c, "SUBMIT"), caller_put_word(c, e->name);
-    for (uint32_t i = 0; i < count; i++) caller_put_word(c, word[i]);
-    if (e->into) caller_put_word(c, "INTO"), caller_put_word(c, e->prefix);
-    if (given) caller_put_word(c, "SNAPSHOT"), caller_put_word(c, of->id);
-    caller_put_end(c);
+    sim_client_put_head(c, 3 + count + 2 * e->into + 2 * given);
+    sim_client_put_arg(c, "JOB"), sim_client_put_arg(c, "SUBMIT"), sim_client_put_arg(c, e->name);
+    for (uint32_t i = 0; i < count; i++) sim_client_put_arg(c, word[i]);
+    if (e->into) sim_client_put_arg(c, "INTO"), sim_client_put_arg(c, e->prefix);
+    if (given) sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, of->id);
+    sim_client_put_end(c);
 }
 
-static void put_snapshot(struct clerk *w, struct caller *c)
+static void put_snapshot(struct job_client *w, struct sim_client *c)
 {
     static const char *const word[] = {
-        [ASK_CREATE] = "CREATE", [ASK_SPLITS] = "SPLITS", [ASK_SCAN] = "SCAN", [ASK_DROP] = "DROP"};
-    caller_put_head(c, w->next == ASK_SCAN ? 8 : w->next == ASK_DROP ? 3 : 4);
-    caller_put_word(c, "SNAPSHOT"), caller_put_word(c, word[w->next]);
-    caller_put_word(c, w->next == ASK_CREATE ? "TTL" : w->id);
-    if (w->next == ASK_CREATE) caller_put_word(c, "90");
-    if (w->next == ASK_SPLITS) caller_put_word(c, "9");
-    if (w->next == ASK_SCAN) {
-        caller_put_word(c, w->split[w->split_at]), caller_put_word(c, w->cursor);
-        caller_put_word(c, "COUNT"), caller_put_word(c, "50"), caller_put_word(c, "WITHVALUES");
+        [REQ_CREATE] = "CREATE", [REQ_SPLITS] = "SPLITS", [REQ_SCAN] = "SCAN", [REQ_DROP] = "DROP"};
+    sim_client_put_head(c, w->next == REQ_SCAN ? 8 : w->next == REQ_DROP ? 3 : 4);
+    sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, word[w->next]);
+    sim_client_put_arg(c, w->next == REQ_CREATE ? "TTL" : w->id);
+    if (w->next == REQ_CREATE) sim_client_put_arg(c, "90");
+    if (w->next == REQ_SPLITS) sim_client_put_arg(c, "9");
+    if (w->next == REQ_SCAN) {
+        sim_client_put_arg(c, w->split[w->split_at]), sim_client_put_arg(c, w->cursor);
+        sim_client_put_arg(c, "COUNT"), sim_client_put_arg(c, "50"), sim_client_put_arg(c, "WITHVALUES");
     }
-    caller_put_end(c);
+    sim_client_put_end(c);
 }
 
-static void put_keys(struct caller *c, const struct errand *e)
+static void put_keys(struct sim_client *c, const struct tracked_job *e)
 {
     char key[sizeof e->prefix + JOBS_TEXT_MAX];
-    caller_put_head(c, 1 + e->expected.count);
-    caller_put_word(c, "MGET");
+    sim_client_put_head(c, 1 + e->expected.count);
+    sim_client_put_arg(c, "MGET");
     for (uint32_t i = 0; i < e->expected.count; i++) {
         snprintf(key, sizeof key, "%s%s", e->prefix, e->expected.row[i].key);
-        caller_put_word(c, key);
+        sim_client_put_arg(c, key);
     }
-    caller_put_end(c);
+    sim_client_put_end(c);
 }
 
-static void put_job(struct clerks *k, struct caller *c, enum clerk_ask what, const char *name)
+static void put_job(struct job_workload *k, struct sim_client *c, enum job_request_kind kind, const char *name)
 {
-    static const char *const word[] = {[ASK_WAIT] = "WAIT",
-                                       [ASK_CANCEL] = "CANCEL",
-                                       [ASK_RESULT] = "RESULT",
-                                       [ASK_AGAIN] = "RESULT",
-                                       [ASK_FORGET] = "FORGET"};
+    static const char *const word[] = {[REQ_WAIT] = "WAIT",
+                                       [REQ_CANCEL] = "CANCEL",
+                                       [REQ_RESULT] = "RESULT",
+                                       [REQ_RESULT_AGAIN] = "RESULT",
+                                       [REQ_FORGET] = "FORGET"};
     char ms[12];
-    snprintf(ms, sizeof ms, "%u", (unsigned)clerks_draw(k, 20, 150));
-    caller_put_head(c, what == ASK_WAIT ? 4 : 3);
-    caller_put_word(c, "JOB"), caller_put_word(c, word[what]), caller_put_word(c, name);
-    if (what == ASK_WAIT) caller_put_word(c, ms);
-    caller_put_end(c);
+    snprintf(ms, sizeof ms, "%u", (unsigned)job_workload_draw(k, 20, 150));
+    sim_client_put_head(c, kind == REQ_WAIT ? 4 : 3);
+    sim_client_put_arg(c, "JOB"), sim_client_put_arg(c, word[kind]), sim_client_put_arg(c, name);
+    if (kind == REQ_WAIT) sim_client_put_arg(c, ms);
+    sim_client_put_end(c);
 }
 
-static void round_ask(struct clerks *k, struct clerk *w, struct caller *c)
+static void put_round_request(struct job_workload *k, struct job_client *w, struct sim_client *c)
 {
-    struct errand *e = &w->job[w->at];
-    caller_begin(c, ask_names[w->next]);
+    struct tracked_job *e = &w->job[w->at];
+    sim_client_begin(c, request_names[w->next]);
     switch (w->next) {
-    case ASK_CREATE:
-    case ASK_SPLITS:
-    case ASK_SCAN:
-    case ASK_DROP: put_snapshot(w, c); break;
-    case ASK_SUBMIT: put_submit(k, c, w, e); break;
-    case ASK_TWIN: put_submit(k, c, &k->clerk[!c->id], w->twin); break;
-    case ASK_KEYS: put_keys(c, e); break;
+    case REQ_CREATE:
+    case REQ_SPLITS:
+    case REQ_SCAN:
+    case REQ_DROP: put_snapshot(w, c); break;
+    case REQ_SUBMIT: put_submit(k, c, w, e); break;
+    case REQ_DUPLICATE_SUBMIT: put_submit(k, c, &k->client[!c->id], w->duplicate); break;
+    case REQ_KEYS: put_keys(c, e); break;
     default:
-        if (w->next == ASK_CANCEL) e->cancelled = true;
+        if (w->next == REQ_CANCEL) e->cancelled = true;
         put_job(k, c, w->next, e->name);
     }
 }
 
 /* A job of the other one that is submitted, or being so, and not forgotten before this is
  * answered. */
-static struct errand *find_twin(struct clerks *k, const struct clerk *other)
+static struct tracked_job *pick_job_to_duplicate(struct job_workload *k, const struct job_client *other)
 {
-    bool has = other->next == ASK_SUBMIT || other->next == ASK_WAIT || other->next == ASK_CANCEL;
-    struct errand *e = has ? (struct errand *)&other->job[other->at] : NULL;
-    return e && e->sent && e->end == ERRAND_RUNS && clerks_draw(k, 0, 3) == 0 ? e : NULL;
+    bool has = other->next == REQ_SUBMIT || other->next == REQ_WAIT || other->next == REQ_CANCEL;
+    struct tracked_job *e = has ? (struct tracked_job *)&other->job[other->at] : NULL;
+    return e && e->sent && e->state == TRACKED_RUNNING && job_workload_draw(k, 0, 3) == 0 ? e : NULL;
 }
 
-static bool clerk_ask(void *ctx, struct caller *c)
+static bool next_request(void *ctx, struct sim_client *c)
 {
-    struct clerks *k = ctx;
-    struct clerk *w = &k->clerk[c->id];
-    if (k->sweeps) {
-        if (c->id == 0 && !k->swept) sweep_ask(k, c);
-        return c->asks != NULL;
+    struct job_workload *k = ctx;
+    struct job_client *w = &k->client[c->id];
+    if (k->cleaning) {
+        if (c->id == 0 && !k->cleaned) job_cleanup_next_request(k, c);
+        return c->request_name != NULL;
     }
-    if (w->next == ASK_NOTHING) {
-        w->twin = k->quiet ? NULL : find_twin(k, &k->clerk[!c->id]);
-        if (w->twin) {
-            w->next = ASK_TWIN;
-            w->twin->twins++;
-        } else if (!k->quiet || w->wants) {
+    if (w->next == REQ_NOTHING) {
+        w->duplicate = k->quiet ? NULL : pick_job_to_duplicate(k, &k->client[!c->id]);
+        if (w->duplicate) {
+            w->next = REQ_DUPLICATE_SUBMIT;
+            w->duplicate->duplicate_submits++;
+        } else if (!k->quiet || w->progress_required) {
             round_begin(k, w);
         } else {
             return false;
         }
     }
-    if (w->next == ASK_FORGET && w->job[w->at].twins) return false;
-    round_ask(k, w, c);
+    if (w->next == REQ_FORGET && w->job[w->at].duplicate_submits) return false;
+    put_round_request(k, w, c);
     return true;
 }
 
 /* ---- answers ---- */
 
 /* Refused, or nobody knows: the same again, mostly of another node. What cannot be read is left. */
-static void clerk_refused(struct clerks *k, struct clerk *w, struct caller *c,
-                          enum caller_outcome how)
+static void on_failure(struct job_workload *k, struct job_client *w, struct sim_client *c,
+                          enum request_outcome how)
 {
-    struct errand *e = &w->job[w->at];
-    c->leaves = true;
+    struct tracked_job *e = &w->job[w->at];
+    c->switch_node = true;
     switch (w->next) {
-    case ASK_CREATE: w->next = k->quiet ? ASK_NOTHING : ASK_CREATE; break;
-    case ASK_SPLITS:
-    case ASK_SCAN:
+    case REQ_CREATE: w->next = k->quiet ? REQ_NOTHING : REQ_CREATE; break;
+    case REQ_SPLITS:
+    case REQ_SCAN:
         if (++w->tries < READS_MAX) break;
-        SIM_COUNT(k->callers.s, jobs_unread);
-        clerk_read(w, false);
+        SIM_COUNT(k->pool.s, jobs_unread);
+        job_client_scan_ended(w, false);
         break;
-    case ASK_SUBMIT:
-        e->ghost |= how == CALLER_UNKNOWN;
-        k->ghosts |= how == CALLER_UNKNOWN;
+    case REQ_SUBMIT:
+        e->submit_unresolved |= how == OUTCOME_UNKNOWN;
+        k->any_submit_unresolved |= how == OUTCOME_UNKNOWN;
         break;
-    case ASK_TWIN:
-        clerk_twin_ended(w, how);
-        k->ghosts |= how == CALLER_UNKNOWN;
+    case REQ_DUPLICATE_SUBMIT:
+        job_client_duplicate_ended(w, how);
+        k->any_submit_unresolved |= how == OUTCOME_UNKNOWN;
         break;
-    case ASK_DROP: clerk_dropped(w); break;
+    case REQ_DROP: job_client_snapshot_dropped(w); break;
     default: break;
     }
 }
 
-static void clerk_ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
+static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
-    struct clerks *k = ctx;
-    if (k->sweeps && how == CALLER_DONE)
-        sweep_done(k, c, whole);
-    else if (k->sweeps)
-        c->leaves = true;
-    else if (how == CALLER_DONE)
-        clerk_done(k, &k->clerk[c->id], c, whole);
+    struct job_workload *k = ctx;
+    if (k->cleaning && how == OUTCOME_DONE)
+        job_cleanup_on_reply(k, c, raw);
+    else if (k->cleaning)
+        c->switch_node = true;
+    else if (how == OUTCOME_DONE)
+        job_client_on_reply(k, &k->client[c->id], c, raw);
     else
-        clerk_refused(k, &k->clerk[c->id], c, how);
+        on_failure(k, &k->client[c->id], c, how);
 }
 
 /* Errors that are answers. */
-static bool clerk_takes(void *ctx, const struct caller *c, struct bytes text)
+static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
-    struct clerks *k = ctx;
-    const struct clerk *w = &k->clerk[c->id];
-    enum clerk_ask what = w->next;
+    struct job_workload *k = ctx;
+    const struct job_client *w = &k->client[c->id];
+    enum job_request_kind kind = w->next;
     struct {
-        enum clerk_ask of;
+        enum job_request_kind of;
         const char *text;
     } may[] = {
-        {ASK_CANCEL, "ERR the job has ended"},
-        {ASK_RESULT, "JOBFAILED"},
-        {ASK_FORGET, "NOJOB"},
-        {ASK_END_CANCEL, "ERR the job has ended"},
-        {ASK_END_CANCEL, "NOJOB"},
-        {ASK_END_FORGET, "NOJOB"},
-        {ASK_END_FORGET, "JOBRUNS"},
+        {REQ_CANCEL, "ERR the job has ended"},
+        {REQ_RESULT, "JOBFAILED"},
+        {REQ_FORGET, "NOJOB"},
+        {REQ_END_CANCEL, "ERR the job has ended"},
+        {REQ_END_CANCEL, "NOJOB"},
+        {REQ_END_FORGET, "NOJOB"},
+        {REQ_END_FORGET, "JOBRUNS"},
     };
-    if (what == ASK_FORGET && w->job[w->at].ghost && bytes_begins(text, "JOBRUNS"))
+    if (kind == REQ_FORGET && w->job[w->at].submit_unresolved && bytes_starts_with(text, "JOBRUNS"))
         return true; /* it was forgotten, and made anew by a SUBMIT that came late */
     for (size_t i = 0; i < sizeof may / sizeof *may; i++)
-        if (may[i].of == what && bytes_begins(text, may[i].text)) return true;
+        if (may[i].of == kind && bytes_starts_with(text, may[i].text)) return true;
     return false;
 }
 
 /* ---- life ---- */
 
-static const struct caller_owner clerk_owner = {"clerk", 'J', clerk_ask, clerk_ended, clerk_takes};
+static const struct client_ops ops_table = {"clerk", 'J', next_request, on_result, accepts_error};
 
-struct clerks *clerks_new(struct sim *s)
+struct job_workload *job_workload_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6a6f6273));
     if (prng_below(&random, 3)) return NULL;
-    struct clerks *k = mem_zalloc(sizeof *k);
-    k->callers = (struct callers){.owner = &clerk_owner, .ctx = k, .random = random};
-    k->callers.count = CLERKS;
-    for (uint32_t i = 0; i < CLERKS; i++)
-        for (uint32_t j = 0; j < ROUND_JOBS_MAX; j++) k->clerk[i].job[j].bank = bank_cut_new();
-    callers_start(&k->callers, s);
+    struct job_workload *k = mem_zalloc(sizeof *k);
+    k->pool = (struct client_pool){.ops = &ops_table, .ctx = k, .random = random};
+    k->pool.count = JOB_CLIENTS;
+    for (uint32_t i = 0; i < JOB_CLIENTS; i++)
+        for (uint32_t j = 0; j < ROUND_JOBS_MAX; j++) k->client[i].job[j].bank = bank_snapshot_new();
+    client_pool_start(&k->pool, s);
     SIM_COUNT(s, clerks);
     return k;
 }
 
-void clerks_free(struct clerks *k)
+void job_workload_free(struct job_workload *k)
 {
     if (!k) return;
-    callers_deinit(&k->callers);
-    for (uint32_t i = 0; i < CLERKS; i++) {
+    client_pool_deinit(&k->pool);
+    for (uint32_t i = 0; i < JOB_CLIENTS; i++) {
         for (uint32_t j = 0; j < ROUND_JOBS_MAX; j++) {
-            errand_reset(&k->clerk[i].job[j]);
-            bank_cut_free(k->clerk[i].job[j].bank);
+            tracked_job_reset(&k->client[i].job[j]);
+            bank_snapshot_free(k->client[i].job[j].bank);
         }
-        buf_deinit(&k->clerk[i].records.blobs);
+        buf_deinit(&k->client[i].records.blobs);
     }
-    for (uint32_t i = 0; i < k->books; i++) jobs_rows_deinit(&k->book[i].rows);
-    mem_free(k->book);
+    for (uint32_t i = 0; i < k->outputs; i++) jobs_rows_deinit(&k->output[i].rows);
+    mem_free(k->output);
     mem_free(k);
 }
 
-void clerks_demand(struct clerks *k)
+void job_workload_require_progress(struct job_workload *k)
 {
     if (!k) return;
     k->quiet = true;
-    for (uint32_t i = 0; i < CLERKS; i++) k->clerk[i].wants = true;
-    callers_wait_long(&k->callers);
+    for (uint32_t i = 0; i < JOB_CLIENTS; i++) k->client[i].progress_required = true;
+    client_pool_extend_timeout(&k->pool);
 }
 
-bool clerks_satisfied(const struct clerks *k, char *missing, size_t size)
+bool job_workload_made_progress(const struct job_workload *k, char *missing, size_t size)
 {
-    for (uint32_t i = 0; k && i < CLERKS; i++) {
-        const struct clerk *w = &k->clerk[i];
-        if (w->next == ASK_NOTHING && !w->wants) continue;
+    for (uint32_t i = 0; k && i < JOB_CLIENTS; i++) {
+        const struct job_client *w = &k->client[i];
+        if (w->next == REQ_NOTHING && !w->progress_required) continue;
         snprintf(missing, size, "clerk %u is at %s, of %s: %s", i,
-                 ask_names[w->next] ? ask_names[w->next] : "nothing", w->job[w->at].name,
-                 k->callers.caller[i].said);
+                 request_names[w->next] ? request_names[w->next] : "nothing", w->job[w->at].name,
+                 k->pool.client[i].last_error);
         return false;
     }
     return true;

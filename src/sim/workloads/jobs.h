@@ -23,16 +23,16 @@
 #include <stddef.h>
 
 struct sim;
-struct clerks;
+struct job_workload;
 
 /* After bank_new. NULL: this seed has none, which is fine for the functions below. */
-struct clerks *clerks_new(struct sim *s);
-void clerks_free(struct clerks *k); /* after workload_free, before bank_free */
+struct job_workload *job_workload_new(struct sim *s);
+void job_workload_free(struct job_workload *k); /* after workload_free, before bank_free */
 /* No new rounds: each clerk ends its own, and has one job more done. */
-void clerks_demand(struct clerks *k);
-bool clerks_satisfied(const struct clerks *k, char *missing, size_t size);
+void job_workload_require_progress(struct job_workload *k);
+bool job_workload_made_progress(const struct job_workload *k, char *missing, size_t size);
 /* After that: all jobs are ended and forgotten, and it is seen whether anything is left. */
-void clerks_sweep(struct clerks *k);
-bool clerks_swept(struct clerks *k, char *missing, size_t size);
+void job_workload_start_cleanup(struct job_workload *k);
+bool job_workload_is_clean(struct job_workload *k, char *missing, size_t size);
 
 #endif

@@ -9,61 +9,61 @@
 #include "sim/checkers/jobs_check.h"
 #include "sim/workloads/reply.h"
 
-#define CLERKS         2
+#define JOB_CLIENTS         2
 #define LATENCY_MAX    (10 * MILLISECOND) /* sim/workloads/db_snapshot.c: above it holds may take too long */
 #define ROUND_JOBS_MAX 3
 
-enum clerk_ask {
-    ASK_NOTHING, /* between two rounds */
-    ASK_CREATE,
-    ASK_SPLITS,
-    ASK_SCAN,
-    ASK_SUBMIT,
-    ASK_WAIT,
-    ASK_CANCEL,
-    ASK_RESULT,
-    ASK_AGAIN, /* the result, elsewhere */
-    ASK_KEYS,  /* that it published, or did not */
-    ASK_FORGET,
-    ASK_DROP,
-    ASK_TWIN, /* submits what the other clerk has submitted */
+enum job_request_kind {
+    REQ_NOTHING, /* between two rounds */
+    REQ_CREATE,
+    REQ_SPLITS,
+    REQ_SCAN,
+    REQ_SUBMIT,
+    REQ_WAIT,
+    REQ_CANCEL,
+    REQ_RESULT,
+    REQ_RESULT_AGAIN, /* the result, elsewhere */
+    REQ_KEYS,  /* that it published, or did not */
+    REQ_FORGET,
+    REQ_DROP,
+    REQ_DUPLICATE_SUBMIT, /* submits what the other clerk has submitted */
     /* the end */
-    ASK_LIST,
-    ASK_END_CANCEL,
-    ASK_HISTORY,
-    ASK_END_FORGET,
-    ASK_TIME,
-    ASK_SNAPSHOTS,
-    ASK_PUBLISHED,
-    ASK_NO_MORE,
+    REQ_LIST,
+    REQ_END_CANCEL,
+    REQ_HISTORY,
+    REQ_END_FORGET,
+    REQ_TIME,
+    REQ_SNAPSHOTS,
+    REQ_PUBLISHED,
+    REQ_NO_MORE,
 };
 
-enum errand_end { ERRAND_RUNS, ERRAND_DONE, ERRAND_FAILED, ERRAND_CANCELLED };
+enum tracked_state { TRACKED_RUNNING, TRACKED_DONE, TRACKED_FAILED, TRACKED_CANCELLED };
 
-struct errand { /* a job */
+struct tracked_job { /* a job */
     struct jobs_plan plan;
     char name[24], prefix[24], id[20];
-    bool into, given; /* given: its snapshot is the clerk's */
+    bool into, uses_client_snapshot; /* given: its snapshot is the clerk's */
     bool sent;        /* somebody may know of it */
-    bool calm;        /* asked for when nothing failed any more */
+    bool after_faults;        /* asked for when nothing failed any more */
     bool cancelled;   /* somebody asked for that */
-    bool ghost;       /* SUBMIT was not answered: it may come late, and make the job anew */
+    bool submit_unresolved;       /* SUBMIT was not answered: it may come late, and make the job anew */
     bool known;       /* `expected` is what it gives */
     bool fails;       /* ... and that is an error */
-    uint8_t end;
+    uint8_t state;
     uint32_t waits, cancel_after; /* 0: never */
-    uint32_t twins;               /* who is submitting it as well */
+    uint32_t duplicate_submits;               /* who is submitting it as well */
     struct jobs_rows expected;
     struct buf result;
-    struct bank_cut *bank;
+    struct bank_snapshot_check *bank;
 };
 
-struct clerk {
-    enum clerk_ask next;
-    struct errand job[ROUND_JOBS_MAX];
+struct job_client {
+    enum job_request_kind next;
+    struct tracked_job job[ROUND_JOBS_MAX];
     uint32_t jobs, at;
-    struct errand *twin; /* of the other's */
-    bool wants;          /* one more job must be done */
+    struct tracked_job *duplicate; /* of the other's */
+    bool progress_required;          /* one more job must be done */
     /* its snapshot */
     char id[20], cursor[24];
     reply_split split[REPLY_SPLITS_MAX];
@@ -72,46 +72,46 @@ struct clerk {
     struct jobs_records records;
 };
 
-struct book { /* what a job with INTO left */
+struct job_output_keys { /* what a job with INTO left */
     char prefix[24];
-    bool must, may; /* its keys are there; are perhaps there */
+    bool must_exist, may_exist; /* its keys are there; are perhaps there */
     bool known;
     struct jobs_rows rows;
     uint32_t found;
 };
 
-struct clerks {
-    struct callers callers;
-    struct clerk clerk[CLERKS];
+struct job_workload {
+    struct client_pool pool;
+    struct job_client client[JOB_CLIENTS];
     bool quiet;
     uint32_t serial; /* of jobs */
-    struct book *book;
-    uint32_t books, books_capacity;
+    struct job_output_keys *output;
+    uint32_t outputs, outputs_capacity;
     /* the end */
-    bool sweeps, swept;
-    bool ghosts; /* a SUBMIT was not answered: it may come when all were forgotten */
+    bool cleaning, cleaned;
+    bool any_submit_unresolved; /* a SUBMIT was not answered: it may come when all were forgotten */
     char name[40];
     int64_t wall_ms; /* of that node */
     uint32_t wall_node;
     uint32_t leaks; /* snapshots of jobs */
 };
 
-static inline uint64_t clerks_draw(struct clerks *k, uint64_t min, uint64_t max)
+static inline uint64_t job_workload_draw(struct job_workload *k, uint64_t min, uint64_t max)
 {
-    return callers_draw(&k->callers, min, max);
+    return client_pool_draw(&k->pool, min, max);
 }
-void clerks_wrong(struct clerks *k, const char *name, const char *what);
-void clerks_enter(struct clerks *k, struct errand *e); /* into the books, as it ended */
+void job_workload_fail(struct job_workload *k, const char *name, const char *problem);
+void job_workload_record_output(struct job_workload *k, struct tracked_job *e); /* into the books, as it ended */
 
 /* jobs_answers.c */
-void clerk_done(struct clerks *k, struct clerk *w, struct caller *c, struct bytes whole);
+void job_client_on_reply(struct job_workload *k, struct job_client *w, struct sim_client *c, struct bytes raw);
 /* The snapshot is read, or cannot be; it is dropped; the other one's job is submitted, or not. */
-void clerk_read(struct clerk *w, bool read);
-void clerk_dropped(struct clerk *w);
-void clerk_twin_ended(struct clerk *w, enum caller_outcome how);
+void job_client_scan_ended(struct job_client *w, bool read);
+void job_client_snapshot_dropped(struct job_client *w);
+void job_client_duplicate_ended(struct job_client *w, enum request_outcome how);
 
 /* jobs_sweep.c */
-void sweep_ask(struct clerks *k, struct caller *c);
-void sweep_done(struct clerks *k, struct caller *c, struct bytes whole);
+void job_cleanup_next_request(struct job_workload *k, struct sim_client *c);
+void job_cleanup_on_reply(struct job_workload *k, struct sim_client *c, struct bytes raw);
 
 #endif

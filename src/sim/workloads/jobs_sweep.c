@@ -4,32 +4,32 @@
 
 #define TTL_JOBS (600 * 1000) /* ms; a snapshot that was made for longer is a job's own */
 
-void clerks_sweep(struct clerks *k)
+void job_workload_start_cleanup(struct job_workload *k)
 {
     if (!k) return;
-    k->sweeps = true;
-    k->clerk[0].next = ASK_LIST;
+    k->cleaning = true;
+    k->client[0].next = REQ_LIST;
 }
 
-static void put_words(struct caller *c, const char *a, const char *b, const char *name)
+static void put_args(struct sim_client *c, const char *a, const char *b, const char *name)
 {
-    caller_put_head(c, 2 + (name != NULL));
-    caller_put_word(c, a), caller_put_word(c, b);
-    if (name) caller_put_word(c, name);
-    caller_put_end(c);
+    sim_client_put_head(c, 2 + (name != NULL));
+    sim_client_put_arg(c, a), sim_client_put_arg(c, b);
+    if (name) sim_client_put_arg(c, name);
+    sim_client_put_end(c);
 }
 
-void sweep_ask(struct clerks *k, struct caller *c)
+void job_cleanup_next_request(struct job_workload *k, struct sim_client *c)
 {
-    caller_begin(c, "what is left of jobs");
-    switch (k->clerk[0].next) {
-    case ASK_LIST: put_words(c, "JOB", "LIST", NULL); break;
-    case ASK_END_CANCEL: put_words(c, "JOB", "CANCEL", k->name); break;
-    case ASK_HISTORY: put_words(c, "JOB", "HISTORY", NULL); break;
-    case ASK_END_FORGET: put_words(c, "JOB", "FORGET", k->name); break;
-    case ASK_TIME: caller_put(c, "TIME", NULL, NULL); break;
-    case ASK_SNAPSHOTS: put_words(c, "SNAPSHOT", "LIST", NULL); break;
-    default: put_words(c, "KEYS", "into:*", NULL);
+    sim_client_begin(c, "what is left of jobs");
+    switch (k->client[0].next) {
+    case REQ_LIST: put_args(c, "JOB", "LIST", NULL); break;
+    case REQ_END_CANCEL: put_args(c, "JOB", "CANCEL", k->name); break;
+    case REQ_HISTORY: put_args(c, "JOB", "HISTORY", NULL); break;
+    case REQ_END_FORGET: put_args(c, "JOB", "FORGET", k->name); break;
+    case REQ_TIME: sim_client_put(c, "TIME", NULL, NULL); break;
+    case REQ_SNAPSHOTS: put_args(c, "SNAPSHOT", "LIST", NULL); break;
+    default: put_args(c, "KEYS", "into:*", NULL);
     }
 }
 
@@ -48,48 +48,48 @@ static struct reply_view value_of(struct bytes map, uint32_t pairs, const char *
 }
 
 /* The items of an array; *count of them, to be freed. NULL: it is none. */
-static struct bytes *items_of(struct bytes whole, uint32_t *count)
+static struct bytes *items_of(struct bytes raw, uint32_t *count)
 {
-    struct reply_view v = reply_read(whole);
+    struct reply_view v = reply_read(raw);
     if (v.kind != REPLY_MANY) return NULL;
     struct bytes *item = mem_alloc((size_t)(v.number + 1) * sizeof *item);
-    (void)reply_items(whole, item, (uint32_t)v.number);
+    (void)reply_items(raw, item, (uint32_t)v.number);
     *count = (uint32_t)v.number;
     return item;
 }
 
 /* The first job's name, if there is any job; then `then`, else `otherwise`. */
-static bool take_jobs(struct clerks *k, struct bytes whole, enum clerk_ask then,
-                      enum clerk_ask otherwise)
+static bool take_jobs(struct job_workload *k, struct bytes raw, enum job_request_kind then,
+                      enum job_request_kind otherwise)
 {
     uint32_t count;
-    struct bytes *item = items_of(whole, &count);
+    struct bytes *item = items_of(raw, &count);
     if (!item) return false;
     if (count) {
         struct bytes name = value_of(item[0], 10, "name").text;
         snprintf(k->name, sizeof k->name, "%.*s", (int)name.size, (const char *)name.data);
     }
-    k->clerk[0].next = count ? then : otherwise;
+    k->client[0].next = count ? then : otherwise;
     mem_free(item);
     return true;
 }
 
-static bool take_time(struct clerks *k, const struct caller *c, struct bytes whole)
+static bool take_time(struct job_workload *k, const struct sim_client *c, struct bytes raw)
 {
     struct bytes part[2];
     int64_t s;
-    if (!reply_items(whole, part, 2) || !bytes_to_i64(reply_read(part[0]).text, &s)) return false;
+    if (!reply_items(raw, part, 2) || !bytes_to_i64(reply_read(part[0]).text, &s)) return false;
     k->wall_ms = s * 1000;
     k->wall_node = c->node;
-    k->clerk[0].next = ASK_SNAPSHOTS;
+    k->client[0].next = REQ_SNAPSHOTS;
     return true;
 }
 
 /* What is left of a snapshot's time is told by the node's own clock, which may be anywhere. */
-static bool take_snapshots(struct clerks *k, const struct caller *c, struct bytes whole)
+static bool take_snapshots(struct job_workload *k, const struct sim_client *c, struct bytes raw)
 {
     uint32_t count;
-    struct bytes *item = items_of(whole, &count);
+    struct bytes *item = items_of(raw, &count);
     if (!item) return false;
     k->leaks = 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -97,32 +97,32 @@ static bool take_snapshots(struct clerks *k, const struct caller *c, struct byte
         k->leaks += left && k->wall_ms + left - value_of(item[i], 6, "made-ms").number > TTL_JOBS;
     }
     mem_free(item);
-    k->clerk[0].next = c->node == k->wall_node && !k->leaks ? ASK_PUBLISHED : ASK_TIME;
+    k->client[0].next = c->node == k->wall_node && !k->leaks ? REQ_PUBLISHED : REQ_TIME;
     return true;
 }
 
 /* ---- what was published ---- */
 
-static struct book *book_of(struct clerks *k, struct bytes key)
+static struct job_output_keys *output_of(struct job_workload *k, struct bytes key)
 {
-    for (uint32_t i = 0; i < k->books; i++) {
-        size_t size = strlen(k->book[i].prefix);
-        if (key.size > size && memcmp(key.data, k->book[i].prefix, size) == 0) return &k->book[i];
+    for (uint32_t i = 0; i < k->outputs; i++) {
+        size_t size = strlen(k->output[i].prefix);
+        if (key.size > size && memcmp(key.data, k->output[i].prefix, size) == 0) return &k->output[i];
     }
     return NULL;
 }
 
-static void judge_key(struct clerks *k, struct bytes key)
+static void check_key(struct job_workload *k, struct bytes key)
 {
     char why[200];
-    struct book *b = book_of(k, key);
+    struct job_output_keys *b = output_of(k, key);
     size_t prefix = b ? strlen(b->prefix) : 0;
     struct bytes rest = bytes_of(key.data + prefix, key.size - prefix);
     if (b) b->found++;
-    if (b && b->may && (!b->known || jobs_rows_find(&b->rows, rest))) return;
+    if (b && b->may_exist && (!b->known || jobs_rows_find(&b->rows, rest))) return;
     snprintf(why, sizeof why, "there is %.*s, which no job that is done has given", (int)key.size,
              (const char *)key.data);
-    clerks_wrong(k, b ? b->prefix : "none", why);
+    job_workload_fail(k, b ? b->prefix : "none", why);
 }
 
 /* While two groups merge, KEYS may name a key twice (docs/concepts/guarantees.md; seed 62). */
@@ -133,68 +133,68 @@ static bool is_named_again(const struct bytes *item, uint32_t i)
     return false;
 }
 
-static bool take_published(struct clerks *k, struct bytes whole)
+static bool take_published(struct job_workload *k, struct bytes raw)
 {
     char why[200];
     uint32_t count;
-    struct bytes *item = items_of(whole, &count);
+    struct bytes *item = items_of(raw, &count);
     if (!item) return false;
-    for (uint32_t i = 0; i < k->books; i++) k->book[i].found = 0;
+    for (uint32_t i = 0; i < k->outputs; i++) k->output[i].found = 0;
     for (uint32_t i = 0; i < count; i++)
-        if (!is_named_again(item, i)) judge_key(k, reply_read(item[i]).text);
-    for (uint32_t i = 0; i < k->books; i++) {
-        const struct book *b = &k->book[i];
+        if (!is_named_again(item, i)) check_key(k, reply_read(item[i]).text);
+    for (uint32_t i = 0; i < k->outputs; i++) {
+        const struct job_output_keys *b = &k->output[i];
         bool all = b->found == b->rows.count;
-        if (!b->known || all || (!b->must && !b->found)) continue;
+        if (!b->known || all || (!b->must_exist && !b->found)) continue;
         snprintf(why, sizeof why, "%u of %u keys are there", b->found, b->rows.count);
-        clerks_wrong(k, b->prefix, why);
+        job_workload_fail(k, b->prefix, why);
     }
     mem_free(item);
-    k->clerk[0].next = ASK_NO_MORE;
-    k->swept = true;
+    k->client[0].next = REQ_NO_MORE;
+    k->cleaned = true;
     return true;
 }
 
-void sweep_done(struct clerks *k, struct caller *c, struct bytes whole)
+void job_cleanup_on_reply(struct job_workload *k, struct sim_client *c, struct bytes raw)
 {
     bool good = true;
-    switch (k->clerk[0].next) {
-    case ASK_LIST: good = take_jobs(k, whole, ASK_END_CANCEL, ASK_HISTORY); break;
-    case ASK_END_CANCEL: k->clerk[0].next = ASK_LIST; break;
-    case ASK_HISTORY: good = take_jobs(k, whole, ASK_END_FORGET, ASK_TIME); break;
-    case ASK_END_FORGET: k->clerk[0].next = ASK_HISTORY; break;
-    case ASK_TIME: good = take_time(k, c, whole); break;
-    case ASK_SNAPSHOTS: good = take_snapshots(k, c, whole); break;
-    default: good = take_published(k, whole);
+    switch (k->client[0].next) {
+    case REQ_LIST: good = take_jobs(k, raw, REQ_END_CANCEL, REQ_HISTORY); break;
+    case REQ_END_CANCEL: k->client[0].next = REQ_LIST; break;
+    case REQ_HISTORY: good = take_jobs(k, raw, REQ_END_FORGET, REQ_TIME); break;
+    case REQ_END_FORGET: k->client[0].next = REQ_HISTORY; break;
+    case REQ_TIME: good = take_time(k, c, raw); break;
+    case REQ_SNAPSHOTS: good = take_snapshots(k, c, raw); break;
+    default: good = take_published(k, raw);
     }
-    if (!good) caller_strange(c, whole);
+    if (!good) sim_client_fail_protocol(c, raw);
 }
 
 /* ---- what nodes keep ---- */
 
-bool clerks_swept(struct clerks *k, char *missing, size_t size)
+bool job_workload_is_clean(struct job_workload *k, char *missing, size_t size)
 {
     struct node_jobs left;
     if (!k) return true;
-    if (!k->swept && k->leaks) {
+    if (!k->cleaned && k->leaks) {
         snprintf(missing, size, "%u snapshots of jobs are left", k->leaks);
         return false;
     }
-    if (!k->swept) {
+    if (!k->cleaned) {
         snprintf(missing, size, "jobs are not swept up: clerk 0 is at %d, of %s: %s",
-                 (int)k->clerk[0].next, k->name, k->callers.caller[0].said);
+                 (int)k->client[0].next, k->name, k->pool.client[0].last_error);
         return false;
     }
-    for (uint32_t i = 0; i < k->callers.s->nodes; i++) {
-        const struct member *m = &k->callers.s->member[i];
+    for (uint32_t i = 0; i < k->pool.s->nodes; i++) {
+        const struct member *m = &k->pool.s->member[i];
         if (m->state != MEMBER_UP || m->damaged) continue;
         node_jobs(m->node, &left);
         if (!left.rows && !left.attempts && !left.bytes) continue;
         snprintf(missing, size, "node %u keeps %u rows, %u attempts and %u bytes of jobs", i + 1,
                  left.rows, left.attempts, (unsigned)left.bytes);
-        if (k->ghosts) { /* seed 100328: it came after the sweep */
-            k->swept = false;
-            k->clerk[0].next = ASK_LIST;
+        if (k->any_submit_unresolved) { /* seed 100328: it came after the sweep */
+            k->cleaned = false;
+            k->client[0].next = REQ_LIST;
         }
         return false;
     }

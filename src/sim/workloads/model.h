@@ -10,28 +10,28 @@
 #include "base/buf.h"
 #include "base/prng.h"
 
-#define TWIN_LOOKS 4
+#define MODEL_READ_KINDS 4
 
-struct twin;
+struct model;
 
 /* Both are borrowed for as long as it lives. */
-struct twin *twin_new(const char *key, struct prng *random);
-void twin_free(struct twin *t);
+struct model *model_new(const char *key, struct prng *random);
+void model_free(struct model *t);
 
 /* Each appends a command, as a line, and the reply that it must get once all before it were
  * answered. now_ms tells when fields must be gone at the latest: by a clock that does not go back,
  * and of which no node's is more than some seconds behind. Always 0: nothing is known of that. */
 
 /* One that writes. */
-void twin_change(struct twin *t, uint64_t now_ms, struct buf *text, struct buf *expected);
+void model_next_write(struct model *t, uint64_t now_ms, struct buf *text, struct buf *expected);
 /* One of TWIN_LOOKS that do not. The first asks for all that there is. */
-void twin_look(struct twin *t, uint32_t which, uint64_t now_ms, struct buf *text,
+void model_next_read(struct model *t, uint32_t which, uint64_t now_ms, struct buf *text,
                struct buf *expected);
 
 /* Has every command one reply that is right? Where fields expire it has not. */
-bool twin_is_exact(const struct twin *t);
+bool model_is_exact(const struct model *t);
 /* May this reply to the last command stand in place of the expected one? Fields that it says are
  * gone are so from now on. */
-bool twin_allows(struct twin *t, struct bytes expected, struct bytes whole);
+bool model_accepts_reply(struct model *t, struct bytes expected, struct bytes raw);
 
 #endif

@@ -3,7 +3,7 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define SQUADS      6 /* of CALLERS_MAX clients */
+#define POOLS      6 /* of CALLERS_MAX clients */
 #define BURST_EVERY (700 * MILLISECOND)
 #define BURST_LASTS (10 * MILLISECOND)
 
@@ -12,74 +12,74 @@ struct request_state {
     int64_t floor; /* the highest value that any client had seen when the request was sent */
 };
 
-struct squad {
-    struct callers callers;
-    struct crowd *crowd;
-    bool demanded; /* one of its clients has yet to complete a request without faults */
-    struct request_state request[CALLERS_MAX];
+struct burst_pool {
+    struct client_pool pool;
+    struct overload_workload *overload;
+    bool progress_required; /* one of its clients has yet to complete a request without faults */
+    struct request_state request[POOL_CLIENTS_MAX];
 };
 
-struct crowd {
-    struct squad squad[SQUADS];
-    char key[2][CALLER_KEY_MAX];
+struct overload_workload {
+    struct burst_pool burst[POOLS];
+    char key[2][SIM_KEY_MAX];
     int64_t highest; /* value in any reply */
     int64_t ceiling; /* increments that were sent and not refused */
-    bool demands, quiet;
+    bool faults_ended, quiet;
 };
 
-static uint64_t dice_of(const struct sim *s)
+static uint64_t seed_hash(const struct sim *s)
 {
     return hash_mix(s->options.seed ^ 0x63726f7764);
 }
 
-static bool takes_part(const struct sim *s)
+static bool is_enabled(const struct sim *s)
 {
-    return dice_of(s) % 8 == 0;
+    return seed_hash(s) % 8 == 0;
 }
 
-uint32_t crowd_queue_ms(const struct sim *s)
+uint32_t overload_queue_ms(const struct sim *s)
 {
     static const uint32_t ms[] = {0, 1, 5, 200};
-    return takes_part(s) ? ms[dice_of(s) / 8 % 4] : 0;
+    return is_enabled(s) ? ms[seed_hash(s) / 8 % 4] : 0;
 }
 
-static void put_script(struct caller *c, const char *first, const char *second, bool declared)
+static void put_script(struct sim_client *c, const char *first, const char *second, bool declared)
 {
-    caller_put_head(c, 5);
-    caller_put_word(c, "EVAL");
-    caller_put_word(c, declared ? "return {redis.call('INCR',KEYS[1]),redis.call('INCR',KEYS[2])}"
+    sim_client_put_head(c, 5);
+    sim_client_put_arg(c, "EVAL");
+    sim_client_put_arg(c, declared ? "return {redis.call('INCR',KEYS[1]),redis.call('INCR',KEYS[2])}"
                                 : "return {redis.call('INCR',ARGV[1]),redis.call('INCR',ARGV[2])}");
-    caller_put_word(c, declared ? "2" : "0");
-    caller_put_word(c, first);
-    caller_put_word(c, second);
-    caller_put_end(c);
+    sim_client_put_arg(c, declared ? "2" : "0");
+    sim_client_put_arg(c, first);
+    sim_client_put_arg(c, second);
+    sim_client_put_end(c);
 }
 
-static bool ask(void *ctx, struct caller *c)
+static bool next_request(void *ctx, struct sim_client *c)
 {
-    struct squad *squad = ctx;
-    struct crowd *crowd = squad->crowd;
-    struct request_state *r = &squad->request[c->id];
-    uint64_t now = io_now(c->all->io);
+    struct burst_pool *burst = ctx;
+    struct overload_workload *overload = burst->overload;
+    struct request_state *r = &burst->request[c->id];
+    uint64_t now = io_now(c->pool->io);
     /* A slow cluster cannot serve the whole crowd, so a squad that was served makes room. */
-    bool active = crowd->demands ? squad->demanded : now % BURST_EVERY <= BURST_LASTS;
-    if (crowd->quiet || !active) {
+    bool active = overload->faults_ended ? burst->progress_required : now % BURST_EVERY <= BURST_LASTS;
+    if (overload->quiet || !active) {
         c->next_at = now - now % BURST_EVERY + BURST_EVERY;
         return false;
     }
-    uint64_t kind = callers_draw(c->all, 0, 3), order = callers_draw(c->all, 0, 1);
-    const char *first = crowd->key[order], *second = crowd->key[!order];
+    uint64_t kind = client_pool_draw(c->pool, 0, 3), order = client_pool_draw(c->pool, 0, 1);
+    const char *first = overload->key[order], *second = overload->key[!order];
     r->writes = kind != 0;
-    r->floor = crowd->highest;
-    crowd->ceiling += r->writes;
-    caller_begin(c, r->writes ? "an increment of the hot keys" : "a read of the hot keys");
+    r->floor = overload->highest;
+    overload->ceiling += r->writes;
+    sim_client_begin(c, r->writes ? "an increment of the hot keys" : "a read of the hot keys");
     if (kind == 0) {
-        caller_put(c, "MGET", first, second);
+        sim_client_put(c, "MGET", first, second);
     } else if (kind == 1) {
-        caller_put(c, "MULTI", NULL, NULL);
-        caller_put(c, "INCR", first, NULL);
-        caller_put(c, "INCR", second, NULL);
-        caller_put(c, "EXEC", NULL, NULL);
+        sim_client_put(c, "MULTI", NULL, NULL);
+        sim_client_put(c, "INCR", first, NULL);
+        sim_client_put(c, "INCR", second, NULL);
+        sim_client_put(c, "EXEC", NULL, NULL);
     } else {
         put_script(c, first, second, kind == 2);
     }
@@ -95,78 +95,78 @@ static int64_t value_of(struct bytes item)
     return value;
 }
 
-static void take_reply(struct squad *squad, struct caller *c, struct bytes whole)
+static void take_reply(struct burst_pool *burst, struct sim_client *c, struct bytes raw)
 {
-    struct request_state *r = &squad->request[c->id];
+    struct request_state *r = &burst->request[c->id];
     struct bytes item[2];
-    if (!reply_items(whole, item, 2)) return caller_strange(c, whole);
+    if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
     int64_t value = value_of(item[0]);
     if (value != value_of(item[1]) || value < r->floor + r->writes)
-        sim_fail(c->all->s, SIM_ATOMICITY, "%s at node %u returned %lld and %lld after %lld",
-                 c->asks, c->node + 1, (long long)value, (long long)value_of(item[1]),
+        sim_fail(c->pool->s, SIM_ATOMICITY, "%s at node %u returned %lld and %lld after %lld",
+                 c->request_name, c->node + 1, (long long)value, (long long)value_of(item[1]),
                  (long long)r->floor);
-    if (value > squad->crowd->highest) squad->crowd->highest = value;
-    squad->demanded = false;
-    SIM_COUNT(c->all->s, crowd_done);
+    if (value > burst->overload->highest) burst->overload->highest = value;
+    burst->progress_required = false;
+    SIM_COUNT(c->pool->s, crowd_done);
 }
 
-static void ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
+static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
-    struct squad *squad = ctx;
-    struct crowd *crowd = squad->crowd;
-    if (how == CALLER_DONE) take_reply(squad, c, whole);
-    if (how == CALLER_REFUSED) crowd->ceiling -= squad->request[c->id].writes;
-    if (how == CALLER_REFUSED && bytes_begins(whole, "TRYAGAIN overloaded"))
-        SIM_COUNT(c->all->s, crowd_overloaded);
-    if (crowd->highest > crowd->ceiling)
-        sim_fail(c->all->s, SIM_ATOMICITY, "the hot keys are at %lld after only %lld increments",
-                 (long long)crowd->highest, (long long)crowd->ceiling);
+    struct burst_pool *burst = ctx;
+    struct overload_workload *overload = burst->overload;
+    if (how == OUTCOME_DONE) take_reply(burst, c, raw);
+    if (how == OUTCOME_REJECTED) overload->ceiling -= burst->request[c->id].writes;
+    if (how == OUTCOME_REJECTED && bytes_starts_with(raw, "TRYAGAIN overloaded"))
+        SIM_COUNT(c->pool->s, crowd_overloaded);
+    if (overload->highest > overload->ceiling)
+        sim_fail(c->pool->s, SIM_ATOMICITY, "the hot keys are at %lld after only %lld increments",
+                 (long long)overload->highest, (long long)overload->ceiling);
 }
 
-static const struct caller_owner owner = {"crowd member", 'W', ask, ended, .anywhere = true};
+static const struct client_ops ops_table = {"crowd member", 'W', next_request, on_result, .any_database = true};
 
-struct crowd *crowd_new(struct sim *s)
+struct overload_workload *overload_new(struct sim *s)
 {
-    if (!takes_part(s)) return NULL;
-    struct crowd *crowd = mem_zalloc(sizeof *crowd);
-    for (uint32_t i = 0; i < 2; i++) caller_key(crowd->key[i], "hot", i, 2);
-    for (uint32_t i = 0; i < SQUADS; i++) {
-        struct squad *squad = &crowd->squad[i];
-        squad->crowd = crowd;
-        squad->callers = (struct callers){.owner = &owner, .ctx = squad, .count = CALLERS_MAX};
-        prng_init(&squad->callers.random, dice_of(s) + i);
-        callers_start(&squad->callers, s);
-        squad->callers.think_ns = MILLISECOND;
+    if (!is_enabled(s)) return NULL;
+    struct overload_workload *overload = mem_zalloc(sizeof *overload);
+    for (uint32_t i = 0; i < 2; i++) sim_key_in_range(overload->key[i], "hot", i, 2);
+    for (uint32_t i = 0; i < POOLS; i++) {
+        struct burst_pool *burst = &overload->burst[i];
+        burst->overload = overload;
+        burst->pool = (struct client_pool){.ops = &ops_table, .ctx = burst, .count = POOL_CLIENTS_MAX};
+        prng_init(&burst->pool.random, seed_hash(s) + i);
+        client_pool_start(&burst->pool, s);
+        burst->pool.think_ns = MILLISECOND;
     }
     SIM_COUNT(s, crowds);
-    return crowd;
+    return overload;
 }
 
-void crowd_free(struct crowd *crowd)
+void overload_free(struct overload_workload *overload)
 {
-    for (uint32_t i = 0; crowd && i < SQUADS; i++) callers_deinit(&crowd->squad[i].callers);
-    mem_free(crowd);
+    for (uint32_t i = 0; overload && i < POOLS; i++) client_pool_deinit(&overload->burst[i].pool);
+    mem_free(overload);
 }
 
-void crowd_demand(struct crowd *crowd)
+void overload_require_progress(struct overload_workload *overload)
 {
-    for (uint32_t i = 0; crowd && i < SQUADS; i++) {
-        crowd->demands = crowd->squad[i].demanded = true;
-        callers_wait_long(&crowd->squad[i].callers);
+    for (uint32_t i = 0; overload && i < POOLS; i++) {
+        overload->faults_ended = overload->burst[i].progress_required = true;
+        client_pool_extend_timeout(&overload->burst[i].pool);
     }
 }
 
-void crowd_quiet(struct crowd *crowd)
+void overload_stop_requests(struct overload_workload *overload)
 {
-    if (crowd) crowd->quiet = true;
+    if (overload) overload->quiet = true;
 }
 
-bool crowd_satisfied(const struct crowd *crowd, char *missing, size_t size)
+bool overload_made_progress(const struct overload_workload *overload, char *missing, size_t size)
 {
-    for (uint32_t i = 0; crowd && i < SQUADS; i++) {
-        if (!crowd->squad[i].demanded) continue;
+    for (uint32_t i = 0; overload && i < POOLS; i++) {
+        if (!overload->burst[i].progress_required) continue;
         snprintf(missing, size, "squad %u of the crowd completes no request %s", i,
-                 crowd->squad[i].callers.caller[0].said);
+                 overload->burst[i].pool.client[0].last_error);
         return false;
     }
     return true;

@@ -9,12 +9,12 @@
 #include "sim/members.h"
 
 /* node_config.txn_queue_ms for this run. It is often so short that bursts are refused. */
-uint32_t crowd_queue_ms(const struct sim *s);
+uint32_t overload_queue_ms(const struct sim *s);
 
-struct crowd *crowd_new(struct sim *s); /* NULL: not in this run; the functions below accept NULL */
-void crowd_free(struct crowd *crowd);
-void crowd_demand(struct crowd *crowd);
-void crowd_quiet(struct crowd *crowd);
-bool crowd_satisfied(const struct crowd *crowd, char *missing, size_t size);
+struct overload_workload *overload_new(struct sim *s); /* NULL: not in this run; the functions below accept NULL */
+void overload_free(struct overload_workload *overload);
+void overload_require_progress(struct overload_workload *overload);
+void overload_stop_requests(struct overload_workload *overload);
+bool overload_made_progress(const struct overload_workload *overload, char *missing, size_t size);
 
 #endif

@@ -6,10 +6,10 @@
 
 #include "sim/members.h"
 
-struct listeners *listeners_new(struct sim *s); /* NULL: none in this run, which all these take */
-void listeners_free(struct listeners *l);
-void listeners_demand(struct listeners *l);
-void listeners_quiet(struct listeners *l);
-bool listeners_satisfied(const struct listeners *l, char *missing, size_t size);
+struct pubsub_workload *pubsub_workload_new(struct sim *s); /* NULL: none in this run, which all these take */
+void pubsub_workload_free(struct pubsub_workload *l);
+void pubsub_workload_require_progress(struct pubsub_workload *l);
+void pubsub_workload_stop_requests(struct pubsub_workload *l);
+bool pubsub_workload_made_progress(const struct pubsub_workload *l, char *missing, size_t size);
 
 #endif

@@ -4,159 +4,159 @@
 #include "sim/workloads/reply.h"
 
 #define QUEUES_MAX 3
-#define AHEAD_MAX  50 /* jobs that surely wait; then one a second is given */
-#define GIVER      0  /* caller */
+#define BACKLOG_MAX  50 /* jobs that surely wait; then one a second is given */
+#define PRODUCER      0  /* caller */
 
-enum job { JOB_GIVEN = 1, JOB_TAKEN = 2 };
+enum item_flags { ITEM_PUSHED = 1, ITEM_POPPED = 2 };
 
 struct queues {
-    struct callers callers;
-    char key[QUEUES_MAX][CALLER_KEY_MAX];
+    struct client_pool pool;
+    char key[QUEUES_MAX][SIM_KEY_MAX];
     uint32_t keys;
-    struct buf job; /* enum job of each */
-    uint64_t given_at;
-    uint32_t taken;
-    uint32_t doubts; /* takers that got no answer */
-    bool wants[CALLERS_MAX];
-    bool gives; /* the last job is not surely given yet */
+    struct buf items; /* enum job of each */
+    uint64_t pushed_at;
+    uint32_t popped;
+    uint32_t unresolved_pops; /* takers that got no answer */
+    bool progress_required[POOL_CLIENTS_MAX];
+    bool push_unresolved; /* the last job is not surely given yet */
     bool quiet, empty;
-    bool sure[CALLERS_MAX]; /* nothing was given any more when it asked, and it asked for all */
+    bool proves_empty[POOL_CLIENTS_MAX]; /* nothing was given any more when it asked, and it asked for all */
 };
 
 static uint64_t draw(struct queues *q, uint64_t min, uint64_t max)
 {
-    return callers_draw(&q->callers, min, max);
+    return client_pool_draw(&q->pool, min, max);
 }
 
 /* ---- requests ---- */
 
-static bool give(struct queues *q, struct caller *c)
+static bool put_push(struct queues *q, struct sim_client *c)
 {
     char token[40], number[24];
-    if (!q->gives) {
-        uint64_t now = world_now(q->callers.s->w);
-        bool ahead = q->job.size > q->taken + q->doubts + AHEAD_MAX;
-        if (q->quiet || (ahead && now < q->given_at + SECOND))
+    if (!q->push_unresolved) {
+        uint64_t now = world_now(q->pool.s->w);
+        bool backlogged = q->items.size > q->popped + q->unresolved_pops + BACKLOG_MAX;
+        if (q->quiet || (backlogged && now < q->pushed_at + SECOND))
             return false; /* takers may wait at the empty queue */
-        q->given_at = now;
-        buf_u8(&q->job, 0);
-        q->gives = true;
+        q->pushed_at = now;
+        buf_u8(&q->items, 0);
+        q->push_unresolved = true;
     }
-    snprintf(number, sizeof number, "%zu", q->job.size - 1);
+    snprintf(number, sizeof number, "%zu", q->items.size - 1);
     snprintf(token, sizeof token, "give:%s", number);
-    caller_begin(c, "to give a job");
-    caller_put_head(c, 5);
-    caller_put_word(c, "IDEMPOTENT"), caller_put_word(c, token), caller_put_word(c, "LPUSH");
-    caller_put_word(c, q->key[(q->job.size - 1) % q->keys]), caller_put_word(c, number);
-    caller_put_end(c);
+    sim_client_begin(c, "to give a job");
+    sim_client_put_head(c, 5);
+    sim_client_put_arg(c, "IDEMPOTENT"), sim_client_put_arg(c, token), sim_client_put_arg(c, "LPUSH");
+    sim_client_put_arg(c, q->key[(q->items.size - 1) % q->keys]), sim_client_put_arg(c, number);
+    sim_client_put_end(c);
     return true;
 }
 
-static bool take(struct queues *q, struct caller *c)
+static bool put_pop(struct queues *q, struct sim_client *c)
 {
     static const char *const seconds[] = {"0.01", "0.2", "1", "0"};
     uint32_t keys = q->quiet ? q->keys : (uint32_t)draw(q, 1, q->keys);
     const char *timeout = seconds[q->quiet ? 0 : draw(q, 0, 3)];
     bool many = draw(q, 0, 3) == 0;
     if (q->empty) return false;
-    q->sure[c->id] = q->quiet && !q->gives;
-    caller_begin(c, "for a job");
+    q->proves_empty[c->id] = q->quiet && !q->push_unresolved;
+    sim_client_begin(c, "for a job");
     if (!q->quiet && draw(q, 0, 4) == 0) { /* mostly a transaction over groups */
         const char *const words[] = {"BLMOVE", q->key[keys - 1], "taken", "RIGHT", "LEFT", timeout};
-        caller_put_head(c, 6);
-        for (int i = 0; i < 6; i++) caller_put_word(c, words[i]);
-        caller_put_end(c);
+        sim_client_put_head(c, 6);
+        for (int i = 0; i < 6; i++) sim_client_put_arg(c, words[i]);
+        sim_client_put_end(c);
         return true;
     }
-    caller_put_head(c, keys + (many ? 4 : 2));
-    caller_put_word(c, many ? "BLMPOP" : draw(q, 0, 1) ? "BLPOP" : "BRPOP");
+    sim_client_put_head(c, keys + (many ? 4 : 2));
+    sim_client_put_arg(c, many ? "BLMPOP" : draw(q, 0, 1) ? "BLPOP" : "BRPOP");
     if (many)
-        caller_put_word(c, timeout), caller_put_word(c, keys == 1 ? "1" : keys == 2 ? "2" : "3");
-    for (uint32_t i = 0; i < keys; i++) caller_put_word(c, q->key[i]);
-    caller_put_word(c, many ? "LEFT" : timeout);
-    caller_put_end(c);
+        sim_client_put_arg(c, timeout), sim_client_put_arg(c, keys == 1 ? "1" : keys == 2 ? "2" : "3");
+    for (uint32_t i = 0; i < keys; i++) sim_client_put_arg(c, q->key[i]);
+    sim_client_put_arg(c, many ? "LEFT" : timeout);
+    sim_client_put_end(c);
     return true;
 }
 
-static bool queues_ask(void *ctx, struct caller *c)
+static bool next_request(void *ctx, struct sim_client *c)
 {
-    return c->id == GIVER ? give(ctx, c) : take(ctx, c);
+    return c->id == PRODUCER ? put_push(ctx, c) : put_pop(ctx, c);
 }
 
 /* ---- answers ---- */
 
 /* job, [key, job] or [key, [job]] */
-static bool read_job(struct bytes whole, int64_t *job)
+static bool parse_item(struct bytes raw, int64_t *item_number)
 {
     struct bytes item[2], one;
-    if (reply_read(whole).kind == REPLY_TEXT) return bytes_to_i64(reply_read(whole).text, job);
-    if (!reply_items(whole, item, 2)) return false;
+    if (reply_read(raw).kind == REPLY_TEXT) return bytes_to_i64(reply_read(raw).text, item_number);
+    if (!reply_items(raw, item, 2)) return false;
     if (reply_read(item[1]).kind == REPLY_MANY) {
         if (!reply_items(item[1], &one, 1)) return false;
         item[1] = one;
     }
-    return bytes_to_i64(reply_read(item[1]).text, job);
+    return bytes_to_i64(reply_read(item[1]).text, item_number);
 }
 
-static void taken(struct queues *q, struct caller *c, struct bytes whole)
+static void on_popped(struct queues *q, struct sim_client *c, struct bytes raw)
 {
-    int64_t job;
-    if (reply_read(whole).kind == REPLY_NIL) {
-        q->empty |= q->sure[c->id];
-    } else if (!read_job(whole, &job) || job < 0 || (size_t)job >= q->job.size) {
-        caller_strange(c, whole);
-    } else if (q->job.data[job] & JOB_TAKEN) {
-        sim_fail(q->callers.s, SIM_ATOMICITY, "taker %u got job %lld, which was taken before",
-                 c->id, (long long)job);
+    int64_t item_number;
+    if (reply_read(raw).kind == REPLY_NIL) {
+        q->empty |= q->proves_empty[c->id];
+    } else if (!parse_item(raw, &item_number) || item_number < 0 || (size_t)item_number >= q->items.size) {
+        sim_client_fail_protocol(c, raw);
+    } else if (q->items.data[item_number] & ITEM_POPPED) {
+        sim_fail(q->pool.s, SIM_ATOMICITY, "taker %u got job %lld, which was taken before",
+                 c->id, (long long)item_number);
     } else {
-        q->job.data[job] |= JOB_TAKEN;
-        q->taken++;
-        q->wants[c->id] = false;
-        SIM_COUNT(q->callers.s, queue_taken);
+        q->items.data[item_number] |= ITEM_POPPED;
+        q->popped++;
+        q->progress_required[c->id] = false;
+        SIM_COUNT(q->pool.s, queue_taken);
     }
 }
 
 /* Who waits is told of no change of leaders. */
-static void refused(struct queues *q, const struct caller *c)
+static void on_rejected(struct queues *q, const struct sim_client *c)
 {
     static const char *const words[] = {"TRYAGAIN", "TXNABORT", "TXNLOST", "UNKNOWN"};
     for (size_t i = 0; i < sizeof words / sizeof *words; i++)
-        if (strncmp(c->said, words[i], strlen(words[i])) == 0)
-            sim_fail(q->callers.s, SIM_ATOMICITY, "taker %u was told '%s'", c->id, c->said);
+        if (strncmp(c->last_error, words[i], strlen(words[i])) == 0)
+            sim_fail(q->pool.s, SIM_ATOMICITY, "taker %u was told '%s'", c->id, c->last_error);
 }
 
-static void queues_ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
+static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct queues *q = ctx;
-    if (c->id == GIVER) {
-        if (how != CALLER_DONE) return; /* the same again */
-        q->job.data[q->job.size - 1] |= JOB_GIVEN;
-        q->gives = false;
-        SIM_COUNT(q->callers.s, queue_given);
-    } else if (how == CALLER_DONE) {
-        taken(q, c, whole);
-    } else if (how == CALLER_UNKNOWN) {
-        q->doubts++;
-        SIM_COUNT(q->callers.s, queue_unsure);
+    if (c->id == PRODUCER) {
+        if (how != OUTCOME_DONE) return; /* the same again */
+        q->items.data[q->items.size - 1] |= ITEM_PUSHED;
+        q->push_unresolved = false;
+        SIM_COUNT(q->pool.s, queue_given);
+    } else if (how == OUTCOME_DONE) {
+        on_popped(q, c, raw);
+    } else if (how == OUTCOME_UNKNOWN) {
+        q->unresolved_pops++;
+        SIM_COUNT(q->pool.s, queue_unsure);
     } else {
-        refused(q, c);
+        on_rejected(q, c);
     }
 }
 
-void queues_judge(struct queues *q)
+void queues_check_losses(struct queues *q)
 {
     uint32_t lost = 0;
-    for (size_t i = 0; q && i < q->job.size; i++) lost += q->job.data[i] == JOB_GIVEN;
-    if (q) q->callers.s->result->cover.queue_lost += lost;
-    if (q && lost > q->doubts)
-        sim_fail(q->callers.s, SIM_ATOMICITY, "of %zu jobs %u are lost, but only %u answers",
-                 q->job.size, lost, q->doubts);
+    for (size_t i = 0; q && i < q->items.size; i++) lost += q->items.data[i] == ITEM_PUSHED;
+    if (q) q->pool.s->result->cover.queue_lost += lost;
+    if (q && lost > q->unresolved_pops)
+        sim_fail(q->pool.s, SIM_ATOMICITY, "of %zu jobs %u are lost, but only %u answers",
+                 q->items.size, lost, q->unresolved_pops);
 }
 
 /* ---- life ---- */
 
-static const struct caller_owner queues_owner = {"taker", 'Q', queues_ask, queues_ended,
-                                                 .anywhere = true};
+static const struct client_ops ops_table = {"taker", 'Q', next_request, on_result,
+                                                 .any_database = true};
 
 struct queues *queues_new(struct sim *s)
 {
@@ -164,11 +164,11 @@ struct queues *queues_new(struct sim *s)
     prng_init(&random, hash_mix(s->options.seed ^ 0x7175657565));
     if (prng_below(&random, 3)) return NULL;
     struct queues *q = mem_zalloc(sizeof *q);
-    q->callers = (struct callers){.owner = &queues_owner, .ctx = q, .random = random};
-    q->callers.count = (uint32_t)draw(q, 3, CALLERS_MAX);
+    q->pool = (struct client_pool){.ops = &ops_table, .ctx = q, .random = random};
+    q->pool.count = (uint32_t)draw(q, 3, POOL_CLIENTS_MAX);
     q->keys = (uint32_t)draw(q, 1, QUEUES_MAX);
-    for (uint32_t i = 0; i < q->keys; i++) caller_key(q->key[i], "queue", i, q->keys);
-    callers_start(&q->callers, s);
+    for (uint32_t i = 0; i < q->keys; i++) sim_key_in_range(q->key[i], "queue", i, q->keys);
+    client_pool_start(&q->pool, s);
     SIM_COUNT(s, queues);
     return q;
 }
@@ -176,29 +176,29 @@ struct queues *queues_new(struct sim *s)
 void queues_free(struct queues *q)
 {
     if (!q) return;
-    callers_deinit(&q->callers);
-    buf_deinit(&q->job);
+    client_pool_deinit(&q->pool);
+    buf_deinit(&q->items);
     mem_free(q);
 }
 
-void queues_demand(struct queues *q)
+void queues_require_progress(struct queues *q)
 {
     if (!q) return;
-    for (uint32_t i = GIVER + 1; i < q->callers.count; i++) q->wants[i] = true;
-    callers_wait_long(&q->callers);
+    for (uint32_t i = PRODUCER + 1; i < q->pool.count; i++) q->progress_required[i] = true;
+    client_pool_extend_timeout(&q->pool);
 }
 
-void queues_quiet(struct queues *q)
+void queues_stop_requests(struct queues *q)
 {
     if (q) q->quiet = true;
 }
 
-bool queues_satisfied(const struct queues *q, char *missing, size_t size)
+bool queues_made_progress(const struct queues *q, char *missing, size_t size)
 {
-    for (uint32_t i = GIVER; q && i < q->callers.count; i++) {
-        if (!q->wants[i] && (!q->quiet || q->empty)) continue;
+    for (uint32_t i = PRODUCER; q && i < q->pool.count; i++) {
+        if (!q->progress_required[i] && (!q->quiet || q->empty)) continue;
         snprintf(missing, size, "taker %u got no job, or not all are taken: %s", i,
-                 q->callers.caller[i].said);
+                 q->pool.client[i].last_error);
         return false;
     }
     return true;

@@ -15,7 +15,7 @@
 #define REPLIES_MAX  5 /* of one thing asked: MULTI, three commands, EXEC */
 #define OBJECTS_MAX  HISTORY_OBJECTS_MAX
 #define RANGES       16 /* of slots: in each of them something must be written in the end */
-#define DEMANDS_MAX  (2 * OBJECTS_MAX + SIM_GROUPS_MAX + RANGES)
+#define REQUIRED_MAX  (2 * OBJECTS_MAX + SIM_GROUPS_MAX + RANGES)
 #define NO_OP        SIZE_MAX
 
 struct object {
@@ -24,31 +24,31 @@ struct object {
 };
 
 /* Something that must be answered in the end. */
-struct demand {
-    enum { DEMAND_OPEN, DEMAND_ASKED, DEMAND_DONE } state;
+struct required_op {
+    enum { REQUIRED_OPEN, REQUIRED_SENT, REQUIRED_DONE } state;
     bool read; /* of an object; else a write in slots [lo, hi) */
     uint32_t number, lo, hi;
-    char said[80]; /* the last refusal */
+    char last_error[80]; /* the last refusal */
 };
 
 struct pending {
     size_t op; /* in the history, or NO_OP */
-    struct demand *demand;
+    struct required_op *required;
     const char *name;
     uint32_t items; /* EXEC: so many replies are in this one; the op's is in the middle */
     bool watches; /* the read after a WATCH; or an EXEC that may not be done, for somebody wrote */
 };
 
 struct client {
-    struct workload *l;
+    struct registers *l;
     uint32_t id, node;
     struct io_conn *conn;
     bool open, resp3;
-    bool leaves; /* this node is of no use: another one is asked */
+    bool switch_node; /* this node is of no use: another one is asked */
     bool reader; /* only reads: a write to a leader that was cut off would wait, and keep it from
                     asking what that leader still says */
     uint64_t next_at;  /* when to ask again, or to connect; the clients' clock */
-    uint64_t asked_at; /* the oldest pending request */
+    uint64_t sent_at; /* the oldest pending request */
     struct pending pending[PIPELINE_MAX * REPLIES_MAX + 1];
     uint32_t count;
     int64_t seen[OBJECTS_MAX]; /* values, for compares */
@@ -56,7 +56,7 @@ struct client {
     bool unwatch;              /* the node may watch something that is not wanted any more */
 };
 
-struct workload {
+struct registers {
     struct sim *s;
     struct io *io;
     struct prng random;
@@ -66,12 +66,12 @@ struct workload {
     uint64_t think_ns, timeout_ns;
     int64_t next_value;
     bool quiet, avoid[SIM_NODES_MAX];
-    struct demand demand[DEMANDS_MAX];
-    uint32_t demands;
+    struct required_op required[REQUIRED_MAX];
+    uint32_t required_count;
     struct buf value; /* scratch */
 };
 
-static uint64_t draw(struct workload *l, uint64_t min, uint64_t max)
+static uint64_t draw(struct registers *l, uint64_t min, uint64_t max)
 {
     return min + prng_below(&l->random, max - min + 1);
 }
@@ -79,23 +79,23 @@ static uint64_t draw(struct workload *l, uint64_t min, uint64_t max)
 /* ---- values ---- */
 
 /* "number:filling"; the size follows from the number. */
-static struct bytes value_text(struct workload *l, const struct object *o, int64_t number)
+static struct bytes value_text(struct registers *l, const struct object *o, int64_t number)
 {
     buf_clear(&l->value);
     buf_printf(&l->value, "%" PRId64, number);
     if (o->counter) return buf_bytes(&l->value);
-    uint64_t dice = hash_mix((uint64_t)number);
-    size_t fill = dice % 100 < 70   ? dice / 100 % 20
-                  : dice % 100 < 98 ? dice / 100 % 1500
-                                    : dice / 100 % 20000;
+    uint64_t roll = hash_mix((uint64_t)number);
+    size_t fill = roll % 100 < 70   ? roll / 100 % 20
+                  : roll % 100 < 98 ? roll / 100 % 1500
+                                    : roll / 100 % 20000;
     uint8_t *to = buf_reserve(&l->value, fill + 1);
     to[0] = ':';
-    for (size_t i = 0; i < fill; i++) to[i + 1] = (uint8_t)('a' + (dice + i) % 26);
+    for (size_t i = 0; i < fill; i++) to[i + 1] = (uint8_t)('a' + (roll + i) % 26);
     l->value.size += fill + 1;
     return buf_bytes(&l->value);
 }
 
-static bool value_number(struct workload *l, const struct object *o, struct bytes text,
+static bool value_number(struct registers *l, const struct object *o, struct bytes text,
                          int64_t *number)
 {
     const uint8_t *colon = o->counter ? NULL : memchr(text.data, ':', text.size);
@@ -120,7 +120,7 @@ static void put_arg(struct buf *out, struct bytes arg)
     buf_append(out, "\r\n", 2);
 }
 
-static void put_word(struct buf *out, const char *word)
+static void put_str(struct buf *out, const char *word)
 {
     put_arg(out, bytes_str(word));
 }
@@ -128,7 +128,7 @@ static void put_word(struct buf *out, const char *word)
 static void client_expect(struct client *c, struct pending p)
 {
     ASSERT(c->count < sizeof c->pending / sizeof *c->pending);
-    if (c->count == 0) c->asked_at = io_now(c->l->io);
+    if (c->count == 0) c->sent_at = io_now(c->l->io);
     c->pending[c->count++] = p;
 }
 
@@ -136,12 +136,12 @@ static void client_expect(struct client *c, struct pending p)
 static void put_object(struct buf *out, const struct object *o, const char *command, uint32_t more)
 {
     put_head(out, 2 + (o->field[0] != 0) + more);
-    put_word(out, command);
-    put_word(out, o->key);
-    if (o->field[0]) put_word(out, o->field);
+    put_str(out, command);
+    put_str(out, o->key);
+    if (o->field[0]) put_str(out, o->field);
 }
 
-static const char *put_add(struct workload *l, struct buf *out, const struct object *o,
+static const char *put_add(struct registers *l, struct buf *out, const struct object *o,
                            struct history_op *op)
 {
     char amount[24];
@@ -155,7 +155,7 @@ static const char *put_add(struct workload *l, struct buf *out, const struct obj
     snprintf(amount, sizeof amount, "%" PRId64, op->arg);
     const char *name = o->field[0] ? "HINCRBY" : down ? "DECRBY" : "INCRBY";
     put_object(out, o, name, 1);
-    put_word(out, amount);
+    put_str(out, amount);
     if (down) op->arg = -op->arg;
     return name;
 }
@@ -163,7 +163,7 @@ static const char *put_add(struct workload *l, struct buf *out, const struct obj
 static const char *put_op(struct client *c, struct buf *out, const struct object *o,
                           struct history_op *op)
 {
-    struct workload *l = c->l;
+    struct registers *l = c->l;
     bool hash = o->field[0] != 0;
     const char *name;
 
@@ -178,14 +178,14 @@ static const char *put_op(struct client *c, struct buf *out, const struct object
     case HISTORY_CREATE: name = hash ? "HSETNX" : "SETNX"; break;
     default: name = "GETSET"; break;
     }
-    bool gives = op->kind != HISTORY_READ && op->kind != HISTORY_DELETE && op->kind != HISTORY_TAKE;
-    put_object(out, o, name, op->kind == HISTORY_COMPARE ? 3 : gives);
-    if (!gives) return name;
+    bool has_value = op->kind != HISTORY_READ && op->kind != HISTORY_DELETE && op->kind != HISTORY_TAKE;
+    put_object(out, o, name, op->kind == HISTORY_COMPARE ? 3 : has_value);
+    if (!has_value) return name;
     op->arg = ++l->next_value;
     put_arg(out, value_text(l, o, op->arg));
     if (op->kind == HISTORY_COMPARE) {
         op->expect = c->seen[op->object];
-        put_word(out, "IFEQ");
+        put_str(out, "IFEQ");
         put_arg(out, value_text(l, o, op->expect));
     }
     return name;
@@ -193,27 +193,27 @@ static const char *put_op(struct client *c, struct buf *out, const struct object
 
 static uint8_t draw_kind(struct client *c, uint32_t object)
 {
-    struct workload *l = c->l;
+    struct registers *l = c->l;
     const struct object *o = &l->object[object];
-    uint64_t dice = draw(l, 0, 99);
-    if (dice < 38 || c->reader) return HISTORY_READ;
-    if (o->counter) return dice < 94 ? HISTORY_ADD : HISTORY_DELETE;
-    if (o->field[0]) return dice < 80 ? HISTORY_PUT : dice < 88 ? HISTORY_CREATE : HISTORY_DELETE;
-    if (dice < 66) return HISTORY_WRITE;
-    if (dice < 76) return HISTORY_SWAP;
-    if (dice < 86) return c->seen[object] ? HISTORY_COMPARE : HISTORY_WRITE;
-    return dice < 91 ? HISTORY_CREATE : dice < 96 ? HISTORY_DELETE : HISTORY_TAKE;
+    uint64_t roll = draw(l, 0, 99);
+    if (roll < 38 || c->reader) return HISTORY_READ;
+    if (o->counter) return roll < 94 ? HISTORY_ADD : HISTORY_DELETE;
+    if (o->field[0]) return roll < 80 ? HISTORY_PUT : roll < 88 ? HISTORY_CREATE : HISTORY_DELETE;
+    if (roll < 66) return HISTORY_WRITE;
+    if (roll < 76) return HISTORY_SWAP;
+    if (roll < 86) return c->seen[object] ? HISTORY_COMPARE : HISTORY_WRITE;
+    return roll < 91 ? HISTORY_CREATE : roll < 96 ? HISTORY_DELETE : HISTORY_TAKE;
 }
 
 /* A command that is queued, or MULTI. */
-static void ask_queued(struct client *c, const struct object *o, const char *name)
+static void send_queued(struct client *c, const struct object *o, const char *name)
 {
     struct buf *out = io_conn_out(c->conn);
     if (o) {
         put_object(out, o, name, 0);
     } else {
         put_head(out, 1);
-        put_word(out, name);
+        put_str(out, name);
     }
     client_expect(c, (struct pending){NO_OP, NULL, name});
 }
@@ -224,29 +224,29 @@ static struct pending put_transaction(struct client *c, const struct object *o,
 {
     struct buf *out = io_conn_out(c->conn);
     bool between = o->counter && op->kind == HISTORY_ADD;
-    ask_queued(c, NULL, "MULTI");
-    if (between) ask_queued(c, o, o->field[0] ? "HGET" : "GET");
+    send_queued(c, NULL, "MULTI");
+    if (between) send_queued(c, o, o->field[0] ? "HGET" : "GET");
     client_expect(c, (struct pending){NO_OP, NULL, put_op(c, out, o, op)});
-    if (between) ask_queued(c, o, o->field[0] ? "HGET" : "GET");
+    if (between) send_queued(c, o, o->field[0] ? "HGET" : "GET");
     put_head(out, 1);
-    put_word(out, "EXEC");
+    put_str(out, "EXEC");
     SIM_COUNT(c->l->s, transactions);
     return (struct pending){NO_OP, NULL, "EXEC", between ? 3 : 1};
 }
 
-static void client_ask_object(struct client *c, uint32_t object, uint8_t kind,
-                              struct demand *demand)
+static void client_send_object(struct client *c, uint32_t object, uint8_t kind,
+                              struct required_op *required)
 {
     struct sim *s = c->l->s;
     const struct object *o = &c->l->object[object];
     struct history_op op = {.object = object, .client = c->id, .kind = kind};
     struct pending p = {NO_OP};
-    if (!demand && prng_chance(&c->l->random, c->l->multi_ppm))
+    if (!required && prng_chance(&c->l->random, c->l->multi_ppm))
         p = put_transaction(c, o, &op);
     else
         p.name = put_op(c, io_conn_out(c->conn), o, &op);
     p.op = history_call(&s->history, op);
-    p.demand = demand;
+    p.required = required;
     s->result->cover.reads += kind == HISTORY_READ;
     s->result->cover.writes +=
         kind == HISTORY_WRITE || kind == HISTORY_PUT || kind == HISTORY_DELETE;
@@ -257,13 +257,13 @@ static void client_ask_object(struct client *c, uint32_t object, uint8_t kind,
 }
 
 /* WATCH and a read: if that finds a value, the next thing asked is to replace it (ask_watched). */
-static void ask_watch(struct client *c, uint32_t object)
+static void send_watch(struct client *c, uint32_t object)
 {
     struct buf *out = io_conn_out(c->conn);
     const struct object *o = &c->l->object[object];
     put_head(out, 2);
-    put_word(out, "WATCH");
-    put_word(out, o->key);
+    put_str(out, "WATCH");
+    put_str(out, o->key);
     client_expect(c, (struct pending){NO_OP, NULL, "WATCH"});
     struct history_op op = {.object = object, .client = c->id, .kind = HISTORY_READ};
     const char *name = put_op(c, out, o, &op);
@@ -273,9 +273,9 @@ static void ask_watch(struct client *c, uint32_t object)
 }
 
 /* Done only if nobody wrote to it since: as a compare with what was read. */
-static void ask_watched(struct client *c)
+static void send_watched(struct client *c)
 {
-    struct workload *l = c->l;
+    struct registers *l = c->l;
     struct buf *out = io_conn_out(c->conn);
     uint32_t object = c->watched - 1;
     const struct object *o = &l->object[object];
@@ -286,12 +286,12 @@ static void ask_watched(struct client *c)
                             .arg = ++l->next_value};
     c->watched = 0;
     c->unwatch = true; /* if MULTI or EXEC is refused */
-    ask_queued(c, NULL, "MULTI");
+    send_queued(c, NULL, "MULTI");
     put_object(out, o, "SET", 1);
     put_arg(out, value_text(l, o, op.arg));
     client_expect(c, (struct pending){NO_OP, NULL, "SET"});
     put_head(out, 1);
-    put_word(out, "EXEC");
+    put_str(out, "EXEC");
     SIM_COUNT(l->s, watched);
     client_expect(c, (struct pending){.op = history_call(&l->s->history, op),
                                       .name = "EXEC",
@@ -344,7 +344,7 @@ static const char *const breadth[][8] = {
     {"ECHO", "@"},
 };
 
-static void put_breadth_arg(struct workload *l, struct buf *out, const char *pattern, char tag)
+static void put_breadth_arg(struct registers *l, struct buf *out, const char *pattern, char tag)
 {
     uint8_t text[4096];
     size_t size = 0;
@@ -362,9 +362,9 @@ static void put_breadth_arg(struct workload *l, struct buf *out, const char *pat
     put_arg(out, (struct bytes){text, size});
 }
 
-static void client_ask_breadth(struct client *c)
+static void client_send_breadth(struct client *c)
 {
-    struct workload *l = c->l;
+    struct registers *l = c->l;
     const char *const *command = breadth[draw(l, 0, sizeof breadth / sizeof *breadth - 1)];
     struct buf *out = io_conn_out(c->conn);
     uint32_t args = 0;
@@ -386,34 +386,34 @@ static void key_within(uint32_t lo, uint32_t hi, char key[24])
     }
 }
 
-static void client_ask_demand(struct client *c, struct demand *d)
+static void client_send_required(struct client *c, struct required_op *d)
 {
-    d->state = DEMAND_ASKED;
+    d->state = REQUIRED_SENT;
     if (d->read) {
-        client_ask_object(c, d->number, HISTORY_READ, d);
+        client_send_object(c, d->number, HISTORY_READ, d);
         return;
     }
     char key[24];
     struct buf *out = io_conn_out(c->conn);
     key_within(d->lo, d->hi, key);
     put_head(out, 3);
-    put_word(out, "SET");
-    put_word(out, key);
-    put_word(out, "alive");
+    put_str(out, "SET");
+    put_str(out, key);
+    put_str(out, "alive");
     client_expect(c, (struct pending){NO_OP, d, "SET"});
 }
 
-static struct demand *demand_open(struct workload *l)
+static struct required_op *required_next_open(struct registers *l)
 {
-    for (uint32_t i = 0; i < l->demands; i++)
-        if (l->demand[i].state == DEMAND_OPEN) return &l->demand[i];
+    for (uint32_t i = 0; i < l->required_count; i++)
+        if (l->required[i].state == REQUIRED_OPEN) return &l->required[i];
     return NULL;
 }
 
 /* ---- answers ---- */
 
 /* Errors that say: nothing was done. */
-static bool is_refusal(struct bytes text)
+static bool is_rejection(struct bytes text)
 {
     static const char *const words[] = {"TRYAGAIN",   "CLUSTERDOWN", "OOM",       "LOADING", "BUSY",
                                         "MASTERDOWN", "READONLY",    "EXECABORT", "IOERR"};
@@ -423,21 +423,21 @@ static bool is_refusal(struct bytes text)
     return false;
 }
 
-static void client_wrong(struct client *c, const struct pending *p, struct bytes whole)
+static void client_fail_protocol(struct client *c, const struct pending *p, struct bytes raw)
 {
-    int shown = whole.size < 100 ? (int)whole.size : 100;
+    int shown = raw.size < 100 ? (int)raw.size : 100;
     sim_fail(c->l->s, SIM_PROTOCOL, "client %u got a strange reply to %s from node %u: %.*s", c->id,
-             p->name, c->node + 1, shown, (const char *)whole.data);
+             p->name, c->node + 1, shown, (const char *)raw.data);
 }
 
-static void demand_answered(struct demand *d, struct reply_view v)
+static void required_on_reply(struct required_op *d, struct reply_view v)
 {
     if (!d) return;
-    d->state = v.kind == REPLY_ERROR ? DEMAND_OPEN : DEMAND_DONE;
+    d->state = v.kind == REPLY_ERROR ? REQUIRED_OPEN : REQUIRED_DONE;
     if (v.kind != REPLY_ERROR) return;
-    size_t n = v.text.size < sizeof d->said - 1 ? v.text.size : sizeof d->said - 1;
-    memcpy(d->said, v.text.data, n);
-    d->said[n] = 0;
+    size_t n = v.text.size < sizeof d->last_error - 1 ? v.text.size : sizeof d->last_error - 1;
+    memcpy(d->last_error, v.text.data, n);
+    d->last_error[n] = 0;
 }
 
 static void op_unknown(struct client *c, const struct pending *p)
@@ -446,39 +446,39 @@ static void op_unknown(struct client *c, const struct pending *p)
         history_return(&c->l->s->history, p->op, HISTORY_UNKNOWN, false, 0);
         SIM_COUNT(c->l->s, ops_unknown);
     }
-    if (p->demand && p->demand->state == DEMAND_ASKED) p->demand->state = DEMAND_OPEN;
+    if (p->required && p->required->state == REQUIRED_SENT) p->required->state = REQUIRED_OPEN;
 }
 
 /* The answer to an op on an object; false: not one it may have. */
-static bool op_answer(struct client *c, const struct history_op *op, struct reply_view v, bool *nil,
-                      int64_t *answer)
+static bool parse_op_result(struct client *c, const struct history_op *op, struct reply_view v, bool *nil,
+                      int64_t *result)
 {
     const struct object *o = &c->l->object[op->object];
     *nil = v.kind == REPLY_NIL;
-    *answer = 0;
+    *result = 0;
     switch (op->kind) {
     case HISTORY_READ:
     case HISTORY_SWAP:
     case HISTORY_TAKE:
         if (*nil) return true;
-        if (v.kind != REPLY_TEXT || !value_number(c->l, o, v.text, answer)) return false;
-        if (op->kind == HISTORY_READ) c->seen[op->object] = *answer;
+        if (v.kind != REPLY_TEXT || !value_number(c->l, o, v.text, result)) return false;
+        if (op->kind == HISTORY_READ) c->seen[op->object] = *result;
         return true;
     case HISTORY_WRITE: return v.kind == REPLY_TEXT && bytes_equal(v.text, BYTES("OK"));
     case HISTORY_COMPARE:
         *nil = false;
-        *answer = v.kind == REPLY_TEXT;
+        *result = v.kind == REPLY_TEXT;
         return v.kind == REPLY_NIL || v.kind == REPLY_TEXT;
-    case HISTORY_ADD: *answer = v.number; return v.kind == REPLY_NUMBER;
-    default: *answer = v.number; return v.kind == REPLY_NUMBER && (v.number == 0 || v.number == 1);
+    case HISTORY_ADD: *result = v.number; return v.kind == REPLY_NUMBER;
+    default: *result = v.number; return v.kind == REPLY_NUMBER && (v.number == 0 || v.number == 1);
     }
 }
 
 /* The op's reply within that to EXEC; an empty one if it is not as it must be. */
-static struct bytes transaction_answer(const struct pending *p, int64_t added, struct bytes whole)
+static struct bytes transaction_op_reply(const struct pending *p, int64_t added, struct bytes raw)
 {
     struct bytes item[3];
-    if (!reply_items(whole, item, p->items)) return (struct bytes){0};
+    if (!reply_items(raw, item, p->items)) return (struct bytes){0};
     if (p->items == 1) return item[0];
     struct reply_view before = reply_read(item[0]), op = reply_read(item[1]),
                       after = reply_read(item[2]);
@@ -490,70 +490,70 @@ static struct bytes transaction_answer(const struct pending *p, int64_t added, s
     return item[1];
 }
 
-static void client_answered(struct client *c, const struct pending *p, struct bytes whole)
+static void client_on_reply(struct client *c, const struct pending *p, struct bytes raw)
 {
-    if (p->items && p->watches && reply_read(whole).kind == REPLY_NIL) {
-        history_return(&c->l->s->history, p->op, HISTORY_REFUSED, false, 0);
+    if (p->items && p->watches && reply_read(raw).kind == REPLY_NIL) {
+        history_return(&c->l->s->history, p->op, HISTORY_REJECTED, false, 0);
         SIM_COUNT(c->l->s, watch_aborts);
         return;
     }
-    if (p->items && reply_read(whole).kind != REPLY_ERROR) {
+    if (p->items && reply_read(raw).kind != REPLY_ERROR) {
         int64_t added = c->l->s->history.op[p->op].arg;
-        struct bytes answer = transaction_answer(p, added, whole);
-        if (!answer.size) {
-            client_wrong(c, p, whole);
+        struct bytes result = transaction_op_reply(p, added, raw);
+        if (!result.size) {
+            client_fail_protocol(c, p, raw);
             return;
         }
-        whole = answer;
+        raw = result;
     }
 
-    struct workload *l = c->l;
+    struct registers *l = c->l;
     struct sim *s = l->s;
-    struct reply_view v = reply_read(whole);
+    struct reply_view v = reply_read(raw);
     bool unknown =
         v.kind == REPLY_ERROR && v.text.size >= 7 && memcmp(v.text.data, "UNKNOWN", 7) == 0;
-    bool refused = v.kind == REPLY_ERROR && is_refusal(v.text);
+    bool refused = v.kind == REPLY_ERROR && is_rejection(v.text);
     bool nil;
-    int64_t answer;
+    int64_t result;
 
-    world_note(s->w, 'R', c->id, hash64(whole, 0));
-    demand_answered(p->demand, v);
+    world_hash_event(s->w, 'R', c->id, hash64(raw, 0));
+    required_on_reply(p->required, v);
     if (refused || unknown)
-        world_say(s->w, s->clients_host, "client %u, node %u: %s: %.*s", c->id, c->node + 1,
+        world_log(s->w, s->clients_host, "client %u, node %u: %s: %.*s", c->id, c->node + 1,
                   p->name, (int)v.text.size, (const char *)v.text.data);
-    c->leaves |=
-        refused && s->calm && v.text.size > 16 && memcmp(v.text.data, "CLUSTERDOWN this", 16) == 0;
+    c->switch_node |=
+        refused && s->faults_ended && v.text.size > 16 && memcmp(v.text.data, "CLUSTERDOWN this", 16) == 0;
     if (c->watched && (v.kind == REPLY_ERROR || (p->watches && v.kind == REPLY_NIL))) {
         c->watched = 0;
         c->unwatch = true;
     }
     if (refused || unknown) c->next_at = io_now(l->io) + draw(l, 5, 80) * MILLISECOND;
     if (v.kind == REPLY_ERROR && !refused && !unknown) {
-        client_wrong(c, p, whole);
+        client_fail_protocol(c, p, raw);
     } else if (p->op == NO_OP) {
         return;
     } else if (unknown) {
         op_unknown(c, p);
     } else if (refused) {
-        history_return(&s->history, p->op, HISTORY_REFUSED, false, 0);
+        history_return(&s->history, p->op, HISTORY_REJECTED, false, 0);
         SIM_COUNT(s, ops_refused);
         s->result->cover.ops_no_room += v.text.size > 3 && memcmp(v.text.data, "OOM", 3) == 0;
-    } else if (op_answer(c, &s->history.op[p->op], v, &nil, &answer)) {
-        history_return(&s->history, p->op, HISTORY_DONE, nil, answer);
+    } else if (parse_op_result(c, &s->history.op[p->op], v, &nil, &result)) {
+        history_return(&s->history, p->op, HISTORY_DONE, nil, result);
         SIM_COUNT(s, ops_done);
     } else {
-        client_wrong(c, p, whole);
+        client_fail_protocol(c, p, raw);
     }
 }
 
 /* ---- connections ---- */
 
-static void client_lost(struct client *c, uint64_t wait)
+static void client_disconnected(struct client *c, uint64_t wait)
 {
     for (uint32_t i = 0; i < c->count; i++) op_unknown(c, &c->pending[i]);
     c->count = 0;
     c->conn = NULL;
-    c->open = c->leaves = c->unwatch = false;
+    c->open = c->switch_node = c->unwatch = false;
     c->watched = 0;
     c->next_at = io_now(c->l->io) + wait;
 }
@@ -568,8 +568,8 @@ static void on_opened(void *ctx, struct io_conn *conn)
     if (!c->resp3) return;
     struct buf *out = io_conn_out(conn);
     put_head(out, 2);
-    put_word(out, "HELLO");
-    put_word(out, "3");
+    put_str(out, "HELLO");
+    put_str(out, "3");
     client_expect(c, (struct pending){NO_OP, NULL, "HELLO"});
 }
 
@@ -584,13 +584,13 @@ static size_t on_data(void *ctx, struct io_conn *conn, struct bytes in)
         if (n == 0) break;
         struct pending first = c->count ? c->pending[0] : (struct pending){NO_OP, NULL, "nothing"};
         if (n < 0 || c->count == 0) {
-            client_wrong(c, &first, left);
+            client_fail_protocol(c, &first, left);
             return in.size;
         }
         c->count--;
         memmove(c->pending, c->pending + 1, c->count * sizeof *c->pending);
-        c->asked_at = io_now(c->l->io);
-        client_answered(c, &first, (struct bytes){left.data, (size_t)n});
+        c->sent_at = io_now(c->l->io);
+        client_on_reply(c, &first, (struct bytes){left.data, (size_t)n});
         used += (size_t)n;
     }
     return used;
@@ -600,54 +600,54 @@ static void on_closed(void *ctx, struct io_conn *conn, int error)
 {
     struct client *c = conn->user;
     (void)ctx, (void)error;
-    client_lost(c, draw(c->l, 1, 60) * MILLISECOND);
+    client_disconnected(c, draw(c->l, 1, 60) * MILLISECOND);
 }
 
 static const struct io_handler client_handler = {on_opened, on_data, NULL, on_closed};
 
-static bool may_ask(const struct workload *l, uint32_t host)
+static bool host_is_usable(const struct registers *l, uint32_t host)
 {
     const struct member *m = &l->s->member[host];
-    return !l->avoid[host] && m->state != MEMBER_IDLE && !(l->s->calm && m->damaged);
+    return !l->avoid[host] && m->state != MEMBER_IDLE && !(l->s->faults_ended && m->damaged);
 }
 
 static void client_connect(struct client *c)
 {
-    struct workload *l = c->l;
+    struct registers *l = c->l;
     char address[32];
     uint32_t nodes = l->s->nodes, from = (uint32_t)draw(l, 0, nodes - 1);
-    for (uint32_t i = 0; i < nodes && !may_ask(l, from); i++) from = (from + 1) % nodes;
+    for (uint32_t i = 0; i < nodes && !host_is_usable(l, from); i++) from = (from + 1) % nodes;
     c->node = from;
     snprintf(address, sizeof address, "10.0.0.%u:7000", from + 1);
     c->conn = io_connect(l->io, address, &client_handler, l);
     c->conn->user = c;
-    c->asked_at = io_now(l->io);
+    c->sent_at = io_now(l->io);
     SIM_COUNT(l->s, reconnects);
 }
 
 /* ---- turns ---- */
 
-static void client_ask(struct client *c)
+static void client_send_next(struct client *c)
 {
-    struct workload *l = c->l;
-    struct demand *d = demand_open(l);
+    struct registers *l = c->l;
+    struct required_op *d = required_next_open(l);
     if (d) {
-        client_ask_demand(c, d);
+        client_send_required(c, d);
         return;
     }
     if (l->quiet) return;
     if (c->unwatch && !c->watched) {
-        ask_queued(c, NULL, "UNWATCH");
+        send_queued(c, NULL, "UNWATCH");
         c->unwatch = false;
     }
     if (c->watched) {
-        ask_watched(c);
+        send_watched(c);
         return;
     }
     if (!c->reader && prng_chance(&l->random, l->multi_ppm / 2)) {
         uint32_t object = (uint32_t)draw(l, 0, l->objects - 1);
         if (!l->object[object].counter && !l->object[object].field[0]) {
-            ask_watch(c, object);
+            send_watch(c, object);
             return;
         }
     }
@@ -656,58 +656,58 @@ static void client_ask(struct client *c)
     if (burst > 1) SIM_COUNT(l->s, pipelined);
     for (uint32_t i = 0; i < burst; i++) {
         if (!c->reader && prng_chance(&l->random, l->breadth_ppm)) {
-            client_ask_breadth(c);
+            client_send_breadth(c);
             continue;
         }
         uint32_t object = (uint32_t)draw(l, 0, l->objects - 1);
-        client_ask_object(c, object, draw_kind(c, object), NULL);
+        client_send_object(c, object, draw_kind(c, object), NULL);
     }
 }
 
 /* Returns when to look again. */
-static uint64_t client_turn(struct client *c, uint64_t now)
+static uint64_t client_poll(struct client *c, uint64_t now)
 {
-    struct workload *l = c->l;
+    struct registers *l = c->l;
     if (!c->conn) {
         if (now < c->next_at) return c->next_at;
         client_connect(c);
     }
-    if (c->leaves && c->count == 0) {
+    if (c->switch_node && c->count == 0) {
         io_conn_close(c->conn, false);
-        client_lost(c, draw(l, 1, 60) * MILLISECOND);
+        client_disconnected(c, draw(l, 1, 60) * MILLISECOND);
         return c->next_at;
     }
     if (c->open && c->count == 0 && now >= c->next_at) {
-        client_ask(c);
+        client_send_next(c);
         c->next_at = now + draw(l, 1, 2 * l->think_ns);
     }
     bool waits = !c->open || c->count;
-    if (waits && now >= c->asked_at + l->timeout_ns) {
-        world_say(l->s->w, l->s->clients_host,
+    if (waits && now >= c->sent_at + l->timeout_ns) {
+        world_log(l->s->w, l->s->clients_host,
                   "client %u hears nothing from node %u: %s (%u pending)", c->id, c->node + 1,
                   c->count ? c->pending[0].name : "connect", c->count);
         io_conn_close(c->conn, false);
-        client_lost(c, draw(l, 0, 30) * MILLISECOND);
+        client_disconnected(c, draw(l, 0, 30) * MILLISECOND);
         return c->next_at;
     }
-    return waits ? c->asked_at + l->timeout_ns : c->next_at;
+    return waits ? c->sent_at + l->timeout_ns : c->next_at;
 }
 
-static uint64_t workload_turn(void *ctx, uint64_t now)
+static uint64_t registers_poll(void *ctx, uint64_t now)
 {
-    struct workload *l = ctx;
+    struct registers *l = ctx;
     uint64_t next = UINT64_MAX;
     for (uint32_t i = 0; i < l->clients; i++) {
-        uint64_t at = client_turn(&l->client[i], now);
+        uint64_t at = client_poll(&l->client[i], now);
         if (at < next) next = at;
     }
-    uint64_t at = operator_turn(l->s->operator, now);
+    uint64_t at = operator_poll(l->s->operator, now);
     return at < next ? at : next;
 }
 
 /* ---- life ---- */
 
-static void object_add(struct workload *l, bool counter, const char *field, const char *format,
+static void object_add(struct registers *l, bool counter, const char *field, const char *format,
                        uint32_t i)
 {
     struct object *o = &l->object[l->objects++];
@@ -717,7 +717,7 @@ static void object_add(struct workload *l, bool counter, const char *field, cons
     snprintf(o->key, sizeof o->key, format, i);
 }
 
-static void objects_draw(struct workload *l)
+static void objects_draw(struct registers *l)
 {
     uint32_t registers = (uint32_t)draw(l, 1, 6), counters = (uint32_t)draw(l, 1, 3),
              hashes = (uint32_t)draw(l, 1, 2);
@@ -735,9 +735,9 @@ static void objects_draw(struct workload *l)
     }
 }
 
-struct workload *workload_new(struct sim *s)
+struct registers *registers_new(struct sim *s)
 {
-    struct workload *l = mem_zalloc(sizeof *l);
+    struct registers *l = mem_zalloc(sizeof *l);
     l->s = s;
     l->io = world_io(s->w, s->clients_host);
     prng_init(&l->random, hash_mix(s->options.seed ^ 0x776f726b));
@@ -746,8 +746,8 @@ struct workload *workload_new(struct sim *s)
     l->think_ns = draw(l, 2, 40) * MILLISECOND;
     /* The impatient are free to ask the next leader while the last one still thinks that it leads.
      */
-    static const uint64_t patience_ms[] = {50, 100, 200, 500, 3000};
-    l->timeout_ns = patience_ms[draw(l, 0, 4)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
+    static const uint64_t timeouts_ms[] = {50, 100, 200, 500, 3000};
+    l->timeout_ns = timeouts_ms[draw(l, 0, 4)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
     l->breadth_ppm = (uint32_t)draw(l, 0, 400000);
     l->multi_ppm = draw(l, 0, 1) ? (uint32_t)draw(l, 0, 300000) : 0;
     l->pipeline_ppm = draw(l, 0, 1) ? (uint32_t)draw(l, 0, 400000) : 0;
@@ -756,12 +756,12 @@ struct workload *workload_new(struct sim *s)
             (struct client){.l = l, .id = i, .resp3 = draw(l, 0, 1), .reader = i % 3 == 2};
     world_boot(s->w, s->clients_host);
     world_enter(s->w, s->clients_host);
-    l->io->client = (struct io_client){workload_turn, l};
+    l->io->client = (struct io_client){registers_poll, l};
     world_leave(s->w, s->clients_host);
     return l;
 }
 
-void workload_free(struct workload *l)
+void registers_free(struct registers *l)
 {
     if (!l) return;
     world_die(l->s->w, l->s->clients_host);
@@ -770,61 +770,61 @@ void workload_free(struct workload *l)
     mem_free(l);
 }
 
-void workload_quiet(struct workload *l)
+void registers_stop_requests(struct registers *l)
 {
     l->quiet = true;
 }
 
-void workload_avoid(struct workload *l, uint32_t host)
+void registers_avoid_host(struct registers *l, uint32_t host)
 {
     l->avoid[host] = true;
 }
 
-static struct demand *demand_add(struct workload *l)
+static struct required_op *required_add(struct registers *l)
 {
-    ASSERT(l->demands < DEMANDS_MAX);
-    return &l->demand[l->demands++];
+    ASSERT(l->required_count < REQUIRED_MAX);
+    return &l->required[l->required_count++];
 }
 
-static void demand_write(struct workload *l, uint32_t lo, uint32_t hi)
+static void require_write(struct registers *l, uint32_t lo, uint32_t hi)
 {
-    struct demand *d = demand_add(l);
+    struct required_op *d = required_add(l);
     d->lo = lo;
     d->hi = hi;
 }
 
-void workload_demand_writes(struct workload *l)
+void registers_require_writes(struct registers *l)
 {
-    struct node *map = members_map(l->s);
+    struct node *map = members_newest_map(l->s);
     struct ring_row row;
     l->timeout_ns = 3 * SECOND; /* in the end they wait for what they are told */
     for (uint32_t i = 0; i < RANGES; i++)
-        demand_write(l, i * SLOT_COUNT / RANGES, (i + 1) * SLOT_COUNT / RANGES);
+        require_write(l, i * SLOT_COUNT / RANGES, (i + 1) * SLOT_COUNT / RANGES);
     for (uint32_t g = 0; map && g < l->s->groups; g++)
         if (node_ring_row(map, RING_ROW_GROUP, g, &row) && row.group.slot_lo < row.group.slot_hi)
-            demand_write(l, row.group.slot_lo, row.group.slot_hi);
+            require_write(l, row.group.slot_lo, row.group.slot_hi);
     io_wake(l->io);
 }
 
-void workload_demand_reads(struct workload *l)
+void registers_require_reads(struct registers *l)
 {
     for (uint32_t o = 0; o < l->objects; o++)
         for (uint32_t twice = 0; twice < 2; twice++)
-            *demand_add(l) = (struct demand){.read = true, .number = o};
+            *required_add(l) = (struct required_op){.read = true, .number = o};
     io_wake(l->io);
 }
 
-bool workload_satisfied(const struct workload *l, char *missing, size_t size)
+bool registers_made_progress(const struct registers *l, char *missing, size_t size)
 {
-    for (uint32_t i = 0; i < l->demands; i++) {
-        const struct demand *d = &l->demand[i];
-        if (d->state == DEMAND_DONE) continue;
+    for (uint32_t i = 0; i < l->required_count; i++) {
+        const struct required_op *d = &l->required[i];
+        if (d->state == REQUIRED_DONE) continue;
         if (d->read)
             snprintf(missing, size, "no answer to a read of %s %s %s", l->object[d->number].key,
-                     l->object[d->number].field, d->said);
+                     l->object[d->number].field, d->last_error);
         else
             snprintf(missing, size, "no answer to a write in slots [%u, %u) %s", d->lo, d->hi,
-                     d->said);
+                     d->last_error);
         return false;
     }
     return true;

@@ -66,11 +66,11 @@ int64_t reply_size(struct bytes in)
     return reply_size_at(in, 0);
 }
 
-struct reply_view reply_read(struct bytes whole)
+struct reply_view reply_read(struct bytes raw)
 {
     struct reply_view v = {0};
-    size_t head = line_take(whole, &v.text);
-    switch (whole.data[0]) {
+    size_t head = line_take(raw, &v.text);
+    switch (raw.data[0]) {
     case '-': v.kind = REPLY_ERROR; return v;
     case ':':
         v.kind = REPLY_NUMBER;
@@ -81,8 +81,8 @@ struct reply_view reply_read(struct bytes whole)
     case '=':
     case '!':
         (void)bytes_to_i64(v.text, &v.number);
-        v.kind = v.number < 0 ? REPLY_NIL : whole.data[0] == '!' ? REPLY_ERROR : REPLY_TEXT;
-        v.text = (struct bytes){whole.data + head, v.number < 0 ? 0 : (size_t)v.number};
+        v.kind = v.number < 0 ? REPLY_NIL : raw.data[0] == '!' ? REPLY_ERROR : REPLY_TEXT;
+        v.text = (struct bytes){raw.data + head, v.number < 0 ? 0 : (size_t)v.number};
         return v;
     case '*':
     case '~':
@@ -95,14 +95,14 @@ struct reply_view reply_read(struct bytes whole)
     }
 }
 
-bool reply_items(struct bytes whole, struct bytes *item, uint32_t count)
+bool reply_items(struct bytes raw, struct bytes *item, uint32_t count)
 {
-    struct reply_view v = reply_read(whole);
+    struct reply_view v = reply_read(raw);
     struct bytes line;
     if (v.kind != REPLY_MANY || v.number != count) return false;
-    size_t at = line_take(whole, &line);
+    size_t at = line_take(raw, &line);
     for (uint32_t i = 0; i < count; i++) {
-        struct bytes rest = bytes_of(whole.data + at, whole.size - at);
+        struct bytes rest = bytes_of(raw.data + at, raw.size - at);
         int64_t size = reply_size(rest);
         ASSERT(size > 0 && (size_t)size <= rest.size);
         item[i] = bytes_of(rest.data, (size_t)size);
@@ -111,12 +111,12 @@ bool reply_items(struct bytes whole, struct bytes *item, uint32_t count)
     return true;
 }
 
-uint32_t reply_splits(struct bytes whole, reply_split name[REPLY_SPLITS_MAX])
+uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX])
 {
     struct bytes item[REPLY_SPLITS_MAX], part[2];
-    struct reply_view v = reply_read(whole);
+    struct reply_view v = reply_read(raw);
     if (v.kind != REPLY_MANY || v.number < 1 || v.number > REPLY_SPLITS_MAX ||
-        !reply_items(whole, item, (uint32_t)v.number))
+        !reply_items(raw, item, (uint32_t)v.number))
         return 0;
     for (uint32_t i = 0; i < (uint32_t)v.number; i++) {
         if (!reply_items(item[i], part, 2)) return 0;

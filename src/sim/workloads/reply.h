@@ -14,13 +14,13 @@ struct reply_view {
     struct bytes text; /* TEXT, ERROR: without the first sign; borrowed from the input */
 };
 /* What a whole reply says. */
-struct reply_view reply_read(struct bytes whole);
+struct reply_view reply_read(struct bytes raw);
 /* The replies in a whole one, borrowed from it; false: it is not an array of just so many. */
-bool reply_items(struct bytes whole, struct bytes *item, uint32_t count);
+bool reply_items(struct bytes raw, struct bytes *item, uint32_t count);
 
 /* SNAPSHOT SPLITS' [[split, [address, ...]], ...]: their names. 0: it is no such answer. */
 #define REPLY_SPLITS_MAX 64
 typedef char reply_split[16];
-uint32_t reply_splits(struct bytes whole, reply_split name[REPLY_SPLITS_MAX]);
+uint32_t reply_splits(struct bytes raw, reply_split name[REPLY_SPLITS_MAX]);
 
 #endif

@@ -6,19 +6,19 @@
 
 #define KEYS 3
 
-enum ask {
-    ASK_WRITE,
-    ASK_DELETE,
-    ASK_KEYS,
-    ASK_SLOT,
-    ASK_READ,
-    ASK_ALL,
-    ASK_SCAN,
-    ASK_COUNT,
-    ASK_SIZE,
-    ASK_RANDOM
+enum request_kind {
+    REQ_WRITE,
+    REQ_DELETE,
+    REQ_KEYS,
+    REQ_SLOT,
+    REQ_READ,
+    REQ_ALL,
+    REQ_SCAN,
+    REQ_COUNT,
+    REQ_SIZE,
+    REQ_RANDOM
 };
-static const char *const ask_names[] = {"MSET",          "DEL",           "KEYS", "GETKEYSINSLOT",
+static const char *const request_names[] = {"MSET",          "DEL",           "KEYS", "GETKEYSINSLOT",
                                         "GET, READONLY", "KEYS in MULTI", "SCAN", "COUNTKEYSINSLOT",
                                         "DBSIZE",        "RANDOMKEY"};
 
@@ -29,325 +29,325 @@ struct acked {
 
 /* After a write without an answer, and once it was seen that they are deleted, other keys take the
  * place of these. */
-struct family {
+struct key_set {
     uint32_t number; /* of all that there ever were */
-    char key[KEYS][CALLER_KEY_MAX];
+    char key[KEYS][SIM_KEY_MAX];
     int64_t value;    /* of all its keys; 0: they are not there */
-    bool going;       /* they are being deleted, */
+    bool deleting;       /* they are being deleted, */
     bool deleted;     /* or that is done */
     struct buf acked; /* struct acked: its writes */
 };
 
 /* What was read of a family's keys, or written to them, on this connection. What was seen of one
  * key says nothing of the others: a READONLY read of another group may be older. */
-struct top {
-    uint32_t family;
+struct newest_seen {
+    uint32_t set_number;
     int64_t value[KEYS];
 };
 
-struct onlooker {
-    struct family family;
-    uint32_t life; /* of its connection, when it had seen `top` */
-    struct top top[CALLERS_MAX];
-    uint32_t stale_life, wrote_life; /* when it last said READONLY, and wrote */
-    enum ask what;
-    uint64_t asked_at;
-    uint32_t of, family_asked, key, lag_ms; /* ASK_READ: of whom */
+struct visibility_client {
+    struct key_set keys;
+    uint32_t connection; /* of its connection, when it had seen `top` */
+    struct newest_seen seen[POOL_CLIENTS_MAX];
+    uint32_t readonly_connection, write_connection; /* when it last said READONLY, and wrote */
+    enum request_kind kind;
+    uint64_t sent_at;
+    uint32_t read_owner, read_set_number, key, lag_ms; /* ASK_READ: of whom */
 };
 
-struct onlookers {
-    struct callers callers; /* the id of one is that of its onlooker */
-    struct onlooker onlooker[CALLERS_MAX];
-    uint32_t families;
+struct visibility_workload {
+    struct client_pool pool; /* the id of one is that of its onlooker */
+    struct visibility_client client[POOL_CLIENTS_MAX];
+    uint32_t set_count;
     bool quiet;
 };
 
-static uint64_t draw(struct onlookers *o, uint64_t min, uint64_t max)
+static uint64_t draw(struct visibility_workload *o, uint64_t min, uint64_t max)
 {
-    return callers_draw(&o->callers, min, max);
+    return client_pool_draw(&o->pool, min, max);
 }
 
-static void family_begin(struct onlookers *o, struct family *f)
+static void key_set_renew(struct visibility_workload *o, struct key_set *f)
 {
-    char prefix[CALLER_KEY_MAX / 2];
-    f->number = ++o->families;
+    char prefix[SIM_KEY_MAX / 2];
+    f->number = ++o->set_count;
     f->value = 0;
-    f->going = f->deleted = false;
+    f->deleting = f->deleted = false;
     buf_clear(&f->acked);
     snprintf(prefix, sizeof prefix, "seen%u", f->number);
-    for (uint32_t k = 0; k < KEYS; k++) caller_key(f->key[k], prefix, k, KEYS);
+    for (uint32_t k = 0; k < KEYS; k++) sim_key_in_range(f->key[k], prefix, k, KEYS);
 }
 
 /* ---- requests ---- */
 
-static void put_family(struct caller *c, const char *name, const struct family *f, int64_t value)
+static void put_key_set(struct sim_client *c, const char *name, const struct key_set *f, int64_t value)
 {
     char text[24];
     snprintf(text, sizeof text, "%lld", (long long)value);
-    caller_put_head(c, 1 + (value ? 2 : 1) * KEYS);
-    caller_put_word(c, name);
+    sim_client_put_head(c, 1 + (value ? 2 : 1) * KEYS);
+    sim_client_put_arg(c, name);
     for (uint32_t k = 0; k < KEYS; k++) {
-        caller_put_word(c, f->key[k]);
-        if (value) caller_put_word(c, text);
+        sim_client_put_arg(c, f->key[k]);
+        if (value) sim_client_put_arg(c, text);
     }
-    caller_put_end(c);
+    sim_client_put_end(c);
 }
 
-static void put_scan(struct caller *c, const char *pattern)
+static void put_scan(struct sim_client *c, const char *pattern)
 {
     const char *const words[] = {"SCAN", "0", "MATCH", pattern, "COUNT", "100000"};
-    caller_put_head(c, 6);
-    for (int i = 0; i < 6; i++) caller_put_word(c, words[i]);
-    caller_put_end(c);
+    sim_client_put_head(c, 6);
+    for (int i = 0; i < 6; i++) sim_client_put_arg(c, words[i]);
+    sim_client_put_end(c);
 }
 
-static void put_slot(struct caller *c, const char *key, bool counts)
+static void put_slot(struct sim_client *c, const char *key, bool counts)
 {
     char slot[8];
     snprintf(slot, sizeof slot, "%u", slot_of(bytes_str(key)));
-    if (counts) return caller_put(c, "CLUSTER", "COUNTKEYSINSLOT", slot);
-    caller_put_head(c, 4);
-    caller_put_word(c, "CLUSTER");
-    caller_put_word(c, "GETKEYSINSLOT");
-    caller_put_word(c, slot);
-    caller_put_word(c, "100000");
-    caller_put_end(c);
+    if (counts) return sim_client_put(c, "CLUSTER", "COUNTKEYSINSLOT", slot);
+    sim_client_put_head(c, 4);
+    sim_client_put_arg(c, "CLUSTER");
+    sim_client_put_arg(c, "GETKEYSINSLOT");
+    sim_client_put_arg(c, slot);
+    sim_client_put_arg(c, "100000");
+    sim_client_put_end(c);
 }
 
-static void put_read(struct onlookers *o, struct caller *c, struct onlooker *l)
+static void put_read(struct visibility_workload *o, struct sim_client *c, struct visibility_client *l)
 {
     static const uint32_t lags[] = {600, 1000, 3000, 3600000};
     char lag[16];
-    l->of = (uint32_t)draw(o, 0, o->callers.count - 1);
-    l->family_asked = o->onlooker[l->of].family.number;
-    l->stale_life = c->lives;
+    l->read_owner = (uint32_t)draw(o, 0, o->pool.count - 1);
+    l->read_set_number = o->client[l->read_owner].keys.number;
+    l->readonly_connection = c->connection_count;
     l->lag_ms = lags[draw(o, 0, 3)];
     snprintf(lag, sizeof lag, "%u", l->lag_ms);
-    caller_put(c, "READONLY", "MAXLAG", lag);
-    caller_put(c, "GET", o->onlooker[l->of].family.key[l->key], NULL);
+    sim_client_put(c, "READONLY", "MAXLAG", lag);
+    sim_client_put(c, "GET", o->client[l->read_owner].keys.key[l->key], NULL);
 }
 
-static enum ask draw_ask(struct onlookers *o, const struct onlooker *l)
+static enum request_kind draw_request_kind(struct visibility_workload *o, const struct visibility_client *l)
 {
-    uint64_t dice = draw(o, 0, 99);
-    if (l->family.deleted) return ASK_KEYS;
-    if (dice < 25) return ASK_WRITE;
-    if (dice < 30 && l->family.value) return ASK_DELETE;
-    if (dice >= 98) return ASK_ALL;
-    if (dice >= 90) return (enum ask)(ASK_SCAN + dice % 4);
-    return dice < 45 ? ASK_KEYS : dice < 50 ? ASK_SLOT : ASK_READ;
+    uint64_t roll = draw(o, 0, 99);
+    if (l->keys.deleted) return REQ_KEYS;
+    if (roll < 25) return REQ_WRITE;
+    if (roll < 30 && l->keys.value) return REQ_DELETE;
+    if (roll >= 98) return REQ_ALL;
+    if (roll >= 90) return (enum request_kind)(REQ_SCAN + roll % 4);
+    return roll < 45 ? REQ_KEYS : roll < 50 ? REQ_SLOT : REQ_READ;
 }
 
-static bool onlooker_ask(void *ctx, struct caller *c)
+static bool next_request(void *ctx, struct sim_client *c)
 {
-    struct onlookers *o = ctx;
-    struct onlooker *l = &o->onlooker[c->id];
-    char pattern[CALLER_KEY_MAX];
+    struct visibility_workload *o = ctx;
+    struct visibility_client *l = &o->client[c->id];
+    char pattern[SIM_KEY_MAX];
     if (o->quiet) return false;
-    if (l->life != c->lives) memset(l->top, 0, sizeof l->top);
-    l->life = c->lives;
-    l->what = draw_ask(o, l);
+    if (l->connection != c->connection_count) memset(l->seen, 0, sizeof l->seen);
+    l->connection = c->connection_count;
+    l->kind = draw_request_kind(o, l);
     l->key = (uint32_t)draw(o, 0, KEYS - 1);
-    l->asked_at = world_now(o->callers.s->w);
-    snprintf(pattern, sizeof pattern, "seen%u:*", l->family.number);
-    caller_begin(c, ask_names[l->what]);
-    switch (l->what) {
-    case ASK_WRITE: put_family(c, "MSET", &l->family, l->family.value + 1); break;
-    case ASK_DELETE:
-        put_family(c, "DEL", &l->family, 0);
-        l->family.going = true;
+    l->sent_at = world_now(o->pool.s->w);
+    snprintf(pattern, sizeof pattern, "seen%u:*", l->keys.number);
+    sim_client_begin(c, request_names[l->kind]);
+    switch (l->kind) {
+    case REQ_WRITE: put_key_set(c, "MSET", &l->keys, l->keys.value + 1); break;
+    case REQ_DELETE:
+        put_key_set(c, "DEL", &l->keys, 0);
+        l->keys.deleting = true;
         break;
-    case ASK_KEYS: caller_put(c, "KEYS", pattern, NULL); break;
-    case ASK_SCAN: put_scan(c, pattern); break;
-    case ASK_SIZE:
-    case ASK_RANDOM: caller_put(c, ask_names[l->what], NULL, NULL); break;
-    case ASK_ALL:
-        caller_put(c, "MULTI", NULL, NULL), caller_put(c, "KEYS", "seen*", NULL),
-            caller_put(c, "EXEC", NULL, NULL);
+    case REQ_KEYS: sim_client_put(c, "KEYS", pattern, NULL); break;
+    case REQ_SCAN: put_scan(c, pattern); break;
+    case REQ_SIZE:
+    case REQ_RANDOM: sim_client_put(c, request_names[l->kind], NULL, NULL); break;
+    case REQ_ALL:
+        sim_client_put(c, "MULTI", NULL, NULL), sim_client_put(c, "KEYS", "seen*", NULL),
+            sim_client_put(c, "EXEC", NULL, NULL);
         break;
-    case ASK_COUNT:
-    case ASK_SLOT: put_slot(c, l->family.key[l->key], l->what == ASK_COUNT); break;
-    case ASK_READ: put_read(o, c, l);
+    case REQ_COUNT:
+    case REQ_SLOT: put_slot(c, l->keys.key[l->key], l->kind == REQ_COUNT); break;
+    case REQ_READ: put_read(o, c, l);
     }
     return true;
 }
 
 /* ---- answers ---- */
 
-static bool names(struct bytes whole, const char *key)
+static bool reply_has_key(struct bytes raw, const char *key)
 {
-    char item[CALLER_KEY_MAX + 4];
+    char item[SIM_KEY_MAX + 4];
     int size = snprintf(item, sizeof item, "\n%s\r\n", key);
-    return memmem(whole.data, whole.size, item, (size_t)size);
+    return memmem(raw.data, raw.size, item, (size_t)size);
 }
 
 /* While two groups merge, KEYS may name a key twice (docs/concepts/guarantees.md). */
-static void judge_keys(struct onlookers *o, struct caller *c, struct bytes whole)
+static void check_keys(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
-    const struct onlooker *l = &o->onlooker[c->id];
-    int64_t keys = l->family.value ? KEYS : 0, found = 0;
-    for (uint32_t k = 0; k < KEYS; k++) found += names(whole, l->family.key[k]);
+    const struct visibility_client *l = &o->client[c->id];
+    int64_t keys = l->keys.value ? KEYS : 0, found = 0;
+    for (uint32_t k = 0; k < KEYS; k++) found += reply_has_key(raw, l->keys.key[k]);
     if (found == keys) return;
-    sim_fail(o->callers.s, SIM_LINEAR,
+    sim_fail(o->pool.s, SIM_LINEARIZABILITY,
              "onlooker %u, node %u: %s of its %u keys, which are%s there, gave %lld", c->id,
-             c->node + 1, ask_names[l->what], KEYS, keys ? "" : " not", (long long)found);
+             c->node + 1, request_names[l->kind], KEYS, keys ? "" : " not", (long long)found);
 }
 
 /* A page that is the only one has them all. */
-static void judge_scan(struct onlookers *o, struct caller *c, struct bytes whole)
+static void check_scan(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
     struct bytes item[2];
-    if (!reply_items(whole, item, 2)) return caller_strange(c, whole);
-    if (bytes_equal(reply_read(item[0]).text, BYTES("0"))) judge_keys(o, c, item[1]);
+    if (!reply_items(raw, item, 2)) return sim_client_fail_protocol(c, raw);
+    if (bytes_equal(reply_read(item[0]).text, BYTES("0"))) check_keys(o, c, item[1]);
 }
 
 /* Others have keys too: it finds `least` if its own are there. */
-static void judge_count(struct onlookers *o, struct caller *c, int64_t found, int64_t least)
+static void check_count(struct visibility_workload *o, struct sim_client *c, int64_t found, int64_t least)
 {
-    const struct onlooker *l = &o->onlooker[c->id];
-    if (l->family.value && found < least)
-        sim_fail(o->callers.s, SIM_LINEAR, "onlooker %u, node %u: %s missed keys that are there",
-                 c->id, c->node + 1, ask_names[l->what]);
+    const struct visibility_client *l = &o->client[c->id];
+    if (l->keys.value && found < least)
+        sim_fail(o->pool.s, SIM_LINEARIZABILITY, "onlooker %u, node %u: %s missed keys that are there",
+                 c->id, c->node + 1, request_names[l->kind]);
 }
 
 /* It is one moment, so all families are whole. */
-static void judge_all(struct onlookers *o, struct caller *c, struct bytes whole)
+static void check_all(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
     struct bytes keys;
-    if (!reply_items(whole, &keys, 1)) return caller_strange(c, whole);
-    judge_keys(o, c, keys);
+    if (!reply_items(raw, &keys, 1)) return sim_client_fail_protocol(c, raw);
+    check_keys(o, c, keys);
     if (reply_read(keys).number % KEYS)
-        sim_fail(o->callers.s, SIM_LINEAR,
+        sim_fail(o->pool.s, SIM_LINEARIZABILITY,
                  "onlooker %u, node %u: KEYS in MULTI gave a part of what came and went together",
                  c->id, c->node + 1);
 }
 
-static void judge_slot(struct onlookers *o, struct caller *c, struct bytes whole)
+static void check_slot(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
-    const struct onlooker *l = &o->onlooker[c->id];
-    const char *key = l->family.key[l->key];
-    bool there = names(whole, key);
-    if (there == (l->family.value > 0)) return;
-    sim_fail(o->callers.s, SIM_LINEAR,
+    const struct visibility_client *l = &o->client[c->id];
+    const char *key = l->keys.key[l->key];
+    bool present = reply_has_key(raw, key);
+    if (present == (l->keys.value > 0)) return;
+    sim_fail(o->pool.s, SIM_LINEARIZABILITY,
              "onlooker %u, node %u: GETKEYSINSLOT gave %s, which is%s there", c->id, c->node + 1,
-             there ? key : "no key", l->family.value ? "" : " not");
+             present ? key : "no key", l->keys.value ? "" : " not");
 }
 
 /* The newest value that was acknowledged so long ago. A node's clock may be wrong about how long
  * that is. */
-static int64_t value_before(const struct onlookers *o, const struct onlooker *l)
+static int64_t value_before(const struct visibility_workload *o, const struct visibility_client *l)
 {
-    const struct sim *s = o->callers.s;
-    const struct buf *acked = &o->onlooker[l->of].family.acked;
+    const struct sim *s = o->pool.s;
+    const struct buf *acked = &o->client[l->read_owner].keys.acked;
     const struct acked *a = (const struct acked *)(const void *)acked->data;
     uint64_t lag = l->lag_ms * MILLISECOND;
     lag += lag / 1000000 * (uint64_t)s->drift_ppm * 2;
     int64_t value = 0;
     for (size_t i = 0; i < acked->size / sizeof *a; i++)
-        if (a[i].at + lag < l->asked_at) value = a[i].value;
+        if (a[i].at + lag < l->sent_at) value = a[i].value;
     return value;
 }
 
-static void judge_read(struct onlookers *o, struct caller *c, struct bytes whole)
+static void check_read(struct visibility_workload *o, struct sim_client *c, struct bytes raw)
 {
-    struct onlooker *l = &o->onlooker[c->id];
-    const struct family *f = &o->onlooker[l->of].family;
-    struct top *top = &l->top[l->of];
-    struct reply_view v = reply_read(whole);
+    struct visibility_client *l = &o->client[c->id];
+    const struct key_set *f = &o->client[l->read_owner].keys;
+    struct newest_seen *newest = &l->seen[l->read_owner];
+    struct reply_view v = reply_read(raw);
     int64_t value = 0;
-    if (l->family_asked != f->number || f->going) return;
+    if (l->read_set_number != f->number || f->deleting) return;
     if (v.kind == REPLY_TEXT && !bytes_to_i64(v.text, &value)) {
-        caller_strange(c, whole);
+        sim_client_fail_protocol(c, raw);
         return;
     }
-    if (top->family != f->number) *top = (struct top){.family = f->number};
-    int64_t before = value_before(o, l), seen = top->value[l->key];
+    if (newest->set_number != f->number) *newest = (struct newest_seen){.set_number = f->number};
+    int64_t before = value_before(o, l), seen = newest->value[l->key];
     if (value < seen || value < before)
-        sim_fail(o->callers.s, SIM_LINEAR,
+        sim_fail(o->pool.s, SIM_LINEARIZABILITY,
                  "onlooker %u, node %u: GET %s on a READONLY connection gave %lld, %s %lld", c->id,
                  c->node + 1, f->key[l->key], (long long)value,
                  value < seen ? "after it had seen or written" : "staler than MAXLAG: that was",
                  (long long)(value < seen ? seen : before));
-    top->value[l->key] = value;
-    SIM_COUNT(o->callers.s, stale_reads);
+    newest->value[l->key] = value;
+    SIM_COUNT(o->pool.s, stale_reads);
 }
 
-static void written(struct onlookers *o, struct caller *c)
+static void written(struct visibility_workload *o, struct sim_client *c)
 {
-    struct onlooker *l = &o->onlooker[c->id];
-    struct family *f = &l->family;
-    struct acked a = {world_now(o->callers.s->w), ++f->value};
+    struct visibility_client *l = &o->client[c->id];
+    struct key_set *f = &l->keys;
+    struct acked a = {world_now(o->pool.s->w), ++f->value};
     buf_append(&f->acked, &a, sizeof a);
-    l->top[c->id].family = f->number;
-    for (uint32_t k = 0; k < KEYS; k++) l->top[c->id].value[k] = f->value;
+    l->seen[c->id].set_number = f->number;
+    for (uint32_t k = 0; k < KEYS; k++) l->seen[c->id].value[k] = f->value;
 }
 
 /* What one group answers, a replica may: to a READONLY connection that did not write it. */
-static bool may_lag(const struct onlooker *l, const struct caller *c)
+static bool may_lag(const struct visibility_client *l, const struct sim_client *c)
 {
-    bool of_one = l->what == ASK_SLOT || l->what == ASK_COUNT;
-    return of_one && l->stale_life == c->lives && l->wrote_life != c->lives;
+    bool of_one = l->kind == REQ_SLOT || l->kind == REQ_COUNT;
+    return of_one && l->readonly_connection == c->connection_count && l->write_connection != c->connection_count;
 }
 
-static void onlooker_ended(void *ctx, struct caller *c, enum caller_outcome how, struct bytes whole)
+static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
-    struct onlookers *o = ctx;
-    struct onlooker *l = &o->onlooker[c->id];
-    bool writes = l->what == ASK_WRITE || l->what == ASK_DELETE;
-    if (how == CALLER_UNKNOWN && writes) family_begin(o, &l->family);
-    if (how == CALLER_REFUSED) l->family.going = l->family.deleted;
-    if (how != CALLER_DONE) return;
-    if (writes) l->wrote_life = c->lives;
+    struct visibility_workload *o = ctx;
+    struct visibility_client *l = &o->client[c->id];
+    bool writes = l->kind == REQ_WRITE || l->kind == REQ_DELETE;
+    if (how == OUTCOME_UNKNOWN && writes) key_set_renew(o, &l->keys);
+    if (how == OUTCOME_REJECTED) l->keys.deleting = l->keys.deleted;
+    if (how != OUTCOME_DONE) return;
+    if (writes) l->write_connection = c->connection_count;
     if (may_lag(l, c)) return;
-    SIM_COUNT(o->callers.s, looks);
-    switch (l->what) {
-    case ASK_WRITE: written(o, c); break;
-    case ASK_DELETE:
-        l->family.deleted = true;
-        l->family.value = 0;
+    SIM_COUNT(o->pool.s, looks);
+    switch (l->kind) {
+    case REQ_WRITE: written(o, c); break;
+    case REQ_DELETE:
+        l->keys.deleted = true;
+        l->keys.value = 0;
         break;
-    case ASK_KEYS:
-        judge_keys(o, c, whole);
-        if (l->family.deleted) family_begin(o, &l->family);
+    case REQ_KEYS:
+        check_keys(o, c, raw);
+        if (l->keys.deleted) key_set_renew(o, &l->keys);
         break;
-    case ASK_SCAN: judge_scan(o, c, whole); break;
-    case ASK_COUNT: judge_count(o, c, reply_read(whole).number, 1); break;
-    case ASK_SIZE: judge_count(o, c, reply_read(whole).number, KEYS); break;
-    case ASK_RANDOM: judge_count(o, c, reply_read(whole).kind != REPLY_NIL, 1); break;
-    case ASK_ALL: judge_all(o, c, whole); break;
-    case ASK_SLOT: judge_slot(o, c, whole); break;
-    case ASK_READ: judge_read(o, c, whole);
+    case REQ_SCAN: check_scan(o, c, raw); break;
+    case REQ_COUNT: check_count(o, c, reply_read(raw).number, 1); break;
+    case REQ_SIZE: check_count(o, c, reply_read(raw).number, KEYS); break;
+    case REQ_RANDOM: check_count(o, c, reply_read(raw).kind != REPLY_NIL, 1); break;
+    case REQ_ALL: check_all(o, c, raw); break;
+    case REQ_SLOT: check_slot(o, c, raw); break;
+    case REQ_READ: check_read(o, c, raw);
     }
 }
 
 /* ---- life ---- */
 
-static const struct caller_owner onlooker_owner = {"onlooker", 'S', onlooker_ask, onlooker_ended,
-                                                   .anywhere = true};
+static const struct client_ops ops_table = {"onlooker", 'S', next_request, on_result,
+                                                   .any_database = true};
 
-struct onlookers *onlookers_new(struct sim *s)
+struct visibility_workload *visibility_new(struct sim *s)
 {
     struct prng random;
     prng_init(&random, hash_mix(s->options.seed ^ 0x6f6e6c6f6f6b));
     if (prng_below(&random, 3)) return NULL;
-    struct onlookers *o = mem_zalloc(sizeof *o);
-    o->callers = (struct callers){.owner = &onlooker_owner, .ctx = o, .random = random};
-    o->callers.count = (uint32_t)draw(o, 2, CALLERS_MAX);
-    callers_start(&o->callers, s);
-    for (uint32_t i = 0; i < o->callers.count; i++) family_begin(o, &o->onlooker[i].family);
+    struct visibility_workload *o = mem_zalloc(sizeof *o);
+    o->pool = (struct client_pool){.ops = &ops_table, .ctx = o, .random = random};
+    o->pool.count = (uint32_t)draw(o, 2, POOL_CLIENTS_MAX);
+    client_pool_start(&o->pool, s);
+    for (uint32_t i = 0; i < o->pool.count; i++) key_set_renew(o, &o->client[i].keys);
     SIM_COUNT(s, onlookers);
     return o;
 }
 
-void onlookers_free(struct onlookers *o)
+void visibility_free(struct visibility_workload *o)
 {
     if (!o) return;
-    callers_deinit(&o->callers);
-    for (uint32_t i = 0; i < o->callers.count; i++) buf_deinit(&o->onlooker[i].family.acked);
+    client_pool_deinit(&o->pool);
+    for (uint32_t i = 0; i < o->pool.count; i++) buf_deinit(&o->client[i].keys.acked);
     mem_free(o);
 }
 
-void onlookers_quiet(struct onlookers *o)
+void visibility_stop_requests(struct visibility_workload *o)
 {
     if (o) o->quiet = true;
 }

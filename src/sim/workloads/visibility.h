@@ -6,13 +6,13 @@
 #ifndef SYNOD_SIM_WORKLOADS_VISIBILITY_H
 #define SYNOD_SIM_WORKLOADS_VISIBILITY_H
 
-struct onlookers;
+struct visibility_workload;
 struct sim;
 
 /* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
  * functions below. */
-struct onlookers *onlookers_new(struct sim *s);
-void onlookers_free(struct onlookers *o);  /* after workload_free */
-void onlookers_quiet(struct onlookers *o); /* no new requests */
+struct visibility_workload *visibility_new(struct sim *s);
+void visibility_free(struct visibility_workload *o);  /* after workload_free */
+void visibility_stop_requests(struct visibility_workload *o); /* no new requests */
 
 #endif

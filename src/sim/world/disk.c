@@ -18,7 +18,7 @@ struct disk_file {
     uint64_t size;
     uint8_t *data;
     uint64_t
-        *told; /* per block: disk_order when its last write was told complete; 0: never written */
+        *acked_order; /* per block: disk_order when its last write was told complete; 0: never written */
     uint32_t opens;
     bool removed;
 };
@@ -38,8 +38,8 @@ struct job {
     uint8_t kind;
     bool held; /* a stalled disk */
     int64_t result;
-    uint64_t asked; /* disk_order at the request */
-    uint64_t check; /* hash of the bytes at the request: they may not change */
+    uint64_t request_order; /* disk_order at the request */
+    uint64_t data_hash; /* hash of the bytes at the request: they may not change */
     union {
         struct io_write *write;
         struct io_read *read;
@@ -67,7 +67,7 @@ static void file_free(struct disk_file *f)
 {
     list_remove(&f->in_host);
     mem_free(f->data);
-    mem_free(f->told);
+    mem_free(f->acked_order);
     mem_free(f);
 }
 
@@ -76,7 +76,7 @@ static void file_release(struct disk_file *f)
     if (f->opens == 0 && f->removed) file_free(f);
 }
 
-static int64_t host_room(const struct host *h)
+static int64_t host_free_bytes(const struct host *h)
 {
     uint64_t used = h->disk.taken;
     for (struct list *at = h->files.next; at != &h->files; at = at->next)
@@ -84,9 +84,9 @@ static int64_t host_room(const struct host *h)
     return used < h->disk.capacity ? (int64_t)(h->disk.capacity - used) : 0;
 }
 
-int64_t disk_room(struct io *io)
+int64_t disk_free_bytes(struct io *io)
 {
-    return host_room(host_of(io));
+    return host_free_bytes(host_of(io));
 }
 
 static struct disk_file *file_create(struct host *h, const char *name, uint64_t size)
@@ -95,7 +95,7 @@ static struct disk_file *file_create(struct host *h, const char *name, uint64_t 
     snprintf(f->name, sizeof f->name, "%s", name);
     f->size = size;
     f->data = mem_zalloc(size);
-    f->told = mem_zalloc((size / IO_BLOCK + 1) * sizeof *f->told);
+    f->acked_order = mem_zalloc((size / IO_BLOCK + 1) * sizeof *f->acked_order);
     list_push(&h->files, &f->in_host);
     return f;
 }
@@ -109,7 +109,7 @@ int disk_open(struct io *io, const char *name, uint64_t create_size, struct io_f
     struct disk_file *f = file_find(h, name);
     if (!f) {
         if (create_size == 0) return -ENOENT;
-        if (host_room(h) < (int64_t)create_size) {
+        if (host_free_bytes(h) < (int64_t)create_size) {
             h->w->counts.no_space++;
             return -ENOSPC;
         }
@@ -225,13 +225,13 @@ static void file_tear(struct host *h, struct disk_file *f, uint64_t offset, stru
     h->w->counts.writes_torn += torn;
 }
 
-static void file_told(struct host *h, struct disk_file *f, uint64_t offset, uint64_t size,
-                      uint64_t asked)
+static void file_mark_acked(struct host *h, struct disk_file *f, uint64_t offset, uint64_t size,
+                      uint64_t request_order)
 {
     uint64_t order = ++h->disk_order;
     for (uint64_t b = offset / IO_BLOCK; b <= (offset + size - 1) / IO_BLOCK; b++)
-        f->told[b] = order;
-    if (asked > h->covered_to) h->covered_to = asked;
+        f->acked_order[b] = order;
+    if (request_order > h->covered_to) h->covered_to = request_order;
 }
 
 int64_t disk_read_now(struct io *io, struct io_file *handle, void *data, size_t size,
@@ -254,16 +254,16 @@ int disk_write_now(struct io *io, struct io_file *handle, const void *data, size
 
     if (h->dead) return -EIO;
     ASSERT(offset <= f->size && size <= f->size - offset);
-    world_note(h->w, 'w', offset, hash64(bytes, h->id));
-    if (prng_chance(&h->w->random, h->disk.cut_ppm)) {
-        h->w->counts.write_cuts++;
+    world_hash_event(h->w, 'w', offset, hash64(bytes, h->id));
+    if (prng_chance(&h->w->random, h->disk.crash_in_write_ppm)) {
+        h->w->counts.write_crashes++;
         file_tear(h, f, offset, bytes);
         world_die(h->w, h->id);
         return -EIO;
     }
-    uint64_t asked = ++h->disk_order;
+    uint64_t request_order = ++h->disk_order;
     file_put(f, offset, bytes, 0, size);
-    if (size) file_told(h, f, offset, size, asked);
+    if (size) file_mark_acked(h, f, offset, size, request_order);
     return 0;
 }
 
@@ -274,7 +274,7 @@ static struct job *job_new(struct host *h, uint8_t kind)
     struct job *j = mem_zalloc(sizeof *j);
     j->h = h;
     j->kind = kind;
-    j->asked = ++h->disk_order;
+    j->request_order = ++h->disk_order;
     list_push(&h->queued, &j->in_host);
     return j;
 }
@@ -290,9 +290,9 @@ void disk_write(struct io *io, struct io_file *handle, struct io_write *w)
     j->of.write = w;
     j->file = handle->file;
     j->file->opens++; /* it stays while the job lives */
-    j->check = hash64(job_bytes(j), 0);
+    j->data_hash = hash64(job_bytes(j), 0);
     h->w->counts.writes++;
-    world_note(h->w, 'W', w->offset, j->check);
+    world_hash_event(h->w, 'W', w->offset, j->data_hash);
     if (!h->depth) disk_start(h); /* asked for between turns */
 }
 
@@ -335,14 +335,14 @@ static void job_finish(struct job *j, int64_t result)
     j->result = result;
     list_remove(&j->in_host);
     list_push(&h->finished, &j->in_host);
-    world_note(h->w, 'F', h->id, (uint64_t)result + j->kind);
+    world_hash_event(h->w, 'F', h->id, (uint64_t)result + j->kind);
     host_ready(h);
 }
 
-static void write_lands(struct job *j)
+static void write_completes(struct job *j)
 {
     struct host *h = j->h;
-    ASSERT(hash64(job_bytes(j), 0) == j->check); /* the buffer was the disk's until now */
+    ASSERT(hash64(job_bytes(j), 0) == j->data_hash); /* the buffer was the disk's until now */
     if (prng_chance(&h->w->random, h->disk.error_ppm)) {
         h->w->counts.write_errors++;
         file_tear(h, j->file, j->of.write->offset, job_bytes(j));
@@ -365,7 +365,7 @@ static void job_runs(void *ctx)
         if (h->disk.stalled)
             j->held = true;
         else
-            write_lands(j);
+            write_completes(j);
         break;
     case JOB_READ: {
         struct io_read *r = j->of.read;
@@ -436,7 +436,7 @@ bool disk_handle(struct host *h)
     if (j->kind == JOB_WRITE) {
         struct io_write *w = j->of.write;
         if (j->result == 0)
-            file_told(h, j->file, w->offset, w->size, j->asked);
+            file_mark_acked(h, j->file, w->offset, w->size, j->request_order);
         else
             h->write_failed = true;
         w->done(w->ctx, (int)j->result);
@@ -477,7 +477,7 @@ void disk_free(struct host *h)
 
 void world_format(struct world *w, uint32_t host)
 {
-    ASSERT(!w->host[host]->on);
+    ASSERT(!w->host[host]->running);
     disk_free(w->host[host]);
     w->host[host]->disk_order = w->host[host]->covered_to = 0;
 }
@@ -497,7 +497,7 @@ static void files_copy(struct list *to, const struct list *from)
         memcpy(copy->name, f->name, sizeof copy->name);
         copy->size = f->size;
         copy->data = mem_dup(f->data, f->size);
-        copy->told = mem_zalloc((f->size / IO_BLOCK + 1) * sizeof *copy->told);
+        copy->acked_order = mem_zalloc((f->size / IO_BLOCK + 1) * sizeof *copy->acked_order);
         list_push(to, &copy->in_host);
     }
 }
@@ -510,7 +510,7 @@ struct world_copy *world_copy_disk(struct world *w, uint32_t host)
     return copy;
 }
 
-void world_put_back(struct world *w, uint32_t host, const struct world_copy *copy)
+void world_restore_disk(struct world *w, uint32_t host, const struct world_copy *copy)
 {
     world_format(w, host);
     files_copy(&w->host[host]->files, &copy->files);
@@ -534,7 +534,7 @@ static struct disk_file *damage_place(struct host *h, uint64_t *block)
     for (struct list *at = h->files.next; at != &h->files; at = at->next) {
         struct disk_file *f = LIST_OF(at, struct disk_file, in_host);
         for (uint64_t b = 0; b < f->size / IO_BLOCK; b++) {
-            if (f->told[b] == 0 || f->told[b] >= h->covered_to) continue;
+            if (f->acked_order[b] == 0 || f->acked_order[b] >= h->covered_to) continue;
             if (prng_below(&h->w->random, ++count)) continue;
             place = f;
             *block = b;
@@ -543,12 +543,12 @@ static struct disk_file *damage_place(struct host *h, uint64_t *block)
     return place;
 }
 
-bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *what,
-                  size_t what_size)
+bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *description,
+                  size_t description_size)
 {
     struct host *h = w->host[host];
     uint64_t block = 0, other = 0;
-    ASSERT(!h->on);
+    ASSERT(!h->running);
     struct disk_file *f = damage_place(h, &block), *from;
     if (!f) return false;
     uint8_t *at = f->data + block * IO_BLOCK;
@@ -563,10 +563,10 @@ bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *
         from = damage_place(h, &other);
         memmove(at, from->data + other * IO_BLOCK, IO_BLOCK);
     }
-    snprintf(what, what_size, "%s block %llu %s", f->name, (unsigned long long)block,
+    snprintf(description, description_size, "%s block %llu %s", f->name, (unsigned long long)block,
              kind == WORLD_FLIP   ? "flipped"
              : kind == WORLD_ZERO ? "lost"
                                   : "misdirected");
-    world_note(w, 'X', host, block);
+    world_hash_event(w, 'X', host, block);
     return true;
 }

@@ -23,17 +23,17 @@ struct host {
     struct io io; /* first: a struct io * is a struct host * */
     struct world *w;
     uint32_t id;
-    bool on;        /* a program runs here */
+    bool running;        /* a program runs here */
     bool dead;      /* it ended, and was not reaped yet */
     bool powered;   /* false after WORLD_POWER until the next boot */
     uint32_t depth; /* > 0: the program's code is on the stack */
-    bool midway;    /* a turn was interrupted between two handlers */
+    bool interrupted;    /* a turn was interrupted between two handlers */
     bool woken;
 
     uint64_t paused_until; /* true time */
     uint64_t busy_until;
     uint64_t skew; /* how much later than the world's time this turn is */
-    struct event *next_turn;
+    struct event *next_iteration;
 
     uint64_t clock_base, clock_since; /* reading at true time clock_since */
     uint64_t clock_last;              /* never goes back */
@@ -44,7 +44,7 @@ struct host {
     struct list conns; /* struct conn.in_host */
     struct list ready; /* struct conn.in_ready */
     struct list dirty; /* struct conn.in_dirty */
-    struct list grave; /* conns to free when nothing of the program is on the stack */
+    struct list closed_conns; /* conns to free when nothing of the program is on the stack */
     struct list listeners;
     uint64_t port_next;
 
@@ -65,7 +65,7 @@ struct host {
 struct world {
     struct world_options options;
     uint64_t now, hash, order;
-    struct place {
+    struct heap_entry {
         uint64_t at, order; /* as in the event, which is seldom in a cache */
         struct event *event;
     } * heap;
@@ -114,7 +114,7 @@ void net_dirty(struct io *io, struct io_conn *c);
 void net_handle(struct host *h, struct conn *c); /* one ready connection's handlers */
 struct conn *net_ready(struct host *h);          /* takes the first ready connection; NULL: none */
 void net_flush(struct host *h);                  /* end of a turn */
-void net_bury(struct host *h);                   /* frees what was closed */
+void net_free_closed(struct host *h);                   /* frees what was closed */
 void net_reap(struct host *h, enum world_death how);
 void net_unblocked(struct world *w, uint32_t from, uint32_t to);
 void net_free(struct world *w);
@@ -133,7 +133,7 @@ int disk_rename(struct io *io, const char *from, const char *to);
 int disk_remove(struct io *io, const char *name);
 int disk_list(struct io *io, const char *prefix, void (*each)(void *ctx, const char *name),
               void *ctx);
-int64_t disk_room(struct io *io);
+int64_t disk_free_bytes(struct io *io);
 void disk_work(struct io *io, struct io_work *w);
 void disk_start(struct host *h);  /* end of a turn: begins what was asked for */
 bool disk_handle(struct host *h); /* tells one completion; false: none */

@@ -28,7 +28,7 @@ struct pipe {
     struct stream *stream;
     uint8_t side; /* which end sends */
     struct chunk *head, *tail;
-    size_t flying;      /* bytes on the way */
+    size_t in_flight;      /* bytes on the way */
     struct buf arrived; /* at the receiver's kernel */
     uint64_t last_due;
     struct event *event;
@@ -42,21 +42,21 @@ struct stream {
     uint32_t host[2];
     struct conn *end[2];
     struct pipe pipe[2];
-    uint64_t patience;
+    uint64_t stall_timeout_ns;
     size_t window;
     bool framed, open;
     uint32_t refs;     /* events that will look at it */
-    struct list lates; /* struct late: frames on a detour */
+    struct list delayed_frames; /* struct late: frames on a detour */
     /* while connecting */
     char address[64];
-    uint64_t give_up;
+    uint64_t connect_deadline;
 };
 
 struct conn {
     struct io_conn base;   /* first */
     struct stream *stream; /* NULL: opened by a dying program */
     uint8_t side;
-    bool opened, resumed, drain, over, paused, gone, in_ready_list;
+    bool opened, resumed, drain, broken, paused, retired, in_ready_list;
     int error;
     struct buf in;
     struct list in_host, in_ready, in_dirty;
@@ -84,11 +84,11 @@ static void pipe_clear(struct pipe *p)
         mem_free(c);
     }
     p->tail = NULL;
-    p->flying = 0;
+    p->in_flight = 0;
 }
 
 /* A frame that will be sent later. */
-struct late {
+struct delayed_frame {
     struct list in_stream;
     struct pipe *pipe;
     size_t size;
@@ -100,7 +100,7 @@ static void stream_release(struct stream *s)
     struct list *at;
     if (s->end[0] || s->end[1] || s->refs) return;
     list_remove(&s->in_world);
-    while ((at = list_pop(&s->lates))) mem_free(LIST_OF(at, struct late, in_stream));
+    while ((at = list_pop(&s->delayed_frames))) mem_free(LIST_OF(at, struct delayed_frame, in_stream));
     for (int i = 0; i < 2; i++) {
         event_cancel(&s->pipe[i].event);
         pipe_clear(&s->pipe[i]);
@@ -116,8 +116,8 @@ static struct stream *stream_new(struct world *w, uint32_t from, uint32_t to)
     s->id = ++w->stream_next;
     s->host[0] = from;
     s->host[1] = to;
-    s->patience = world_draw(w, 2 * SECOND, 20 * SECOND);
-    list_init(&s->lates);
+    s->stall_timeout_ns = world_draw(w, 2 * SECOND, 20 * SECOND);
+    list_init(&s->delayed_frames);
     s->window = (size_t)world_draw(w, 64u << 10, 512u << 10);
     s->framed = from < w->options.framed_hosts && to < w->options.framed_hosts && w->options.frame;
     for (uint8_t i = 0; i < 2; i++) {
@@ -137,7 +137,7 @@ static struct world_link *pipe_link(const struct pipe *p)
 static void conn_ready(struct conn *c)
 {
     struct host *h = conn_host(c);
-    if (c->gone) return;
+    if (c->retired) return;
     if (!c->in_ready_list) list_push(&h->ready, &c->in_ready);
     c->in_ready_list = true;
     host_ready(h);
@@ -145,8 +145,8 @@ static void conn_ready(struct conn *c)
 
 static void conn_break(struct conn *c, int error)
 {
-    if (!c || c->over || c->gone) return;
-    c->over = true;
+    if (!c || c->broken || c->retired) return;
+    c->broken = true;
     c->error = error;
     conn_ready(c);
 }
@@ -182,7 +182,7 @@ static void pipe_append(struct pipe *p, uint8_t kind, struct bytes data)
     else
         p->head = c;
     p->tail = c;
-    p->flying += data.size;
+    p->in_flight += data.size;
     pipe_wake(p);
 }
 
@@ -207,7 +207,7 @@ static void pipe_reset(struct pipe *p)
     pipe_append(p, CHUNK_RESET, (struct bytes){0});
 }
 
-static void pipe_gives_up(void *ctx)
+static void pipe_times_out(void *ctx)
 {
     struct pipe *p = ctx;
     struct stream *s = p->stream;
@@ -224,7 +224,7 @@ static void pipe_hold(struct pipe *p)
     p->held = true;
     w->counts.held++;
     event_cancel(&p->event);
-    p->event = world_event(w, p->stream->patience, pipe_gives_up, p);
+    p->event = world_event(w, p->stream->stall_timeout_ns, pipe_times_out, p);
 }
 
 static void chunk_arrives(struct pipe *p, const struct chunk *c)
@@ -232,7 +232,7 @@ static void chunk_arrives(struct pipe *p, const struct chunk *c)
     struct stream *s = p->stream;
     struct conn *to = s->end[!p->side];
 
-    world_note(s->w, 'B', s->id << 1 | p->side,
+    world_hash_event(s->w, 'B', s->id << 1 | p->side,
                c->size ? hash64((struct bytes){c->data, c->size}, 0) : c->kind);
     switch (c->kind) {
     case CHUNK_DATA:
@@ -268,7 +268,7 @@ static void pipe_step(void *ctx)
         struct chunk *c = p->head;
         p->head = c->next;
         if (!p->head) p->tail = NULL;
-        p->flying -= c->size;
+        p->in_flight -= c->size;
         chunk_arrives(p, c);
         mem_free(c);
     }
@@ -306,7 +306,7 @@ static struct conn *conn_new(struct host *h, const struct io_handler *handler, v
 
 static void conn_count_kept(struct conn *c)
 {
-    io_conn_count_kept(&c->base, c->in.size, c->in.size);
+    io_conn_account_input(&c->base, c->in.size, c->in.size);
 }
 
 static void conn_free(struct conn *c)
@@ -321,20 +321,20 @@ static void conn_free(struct conn *c)
 }
 
 /* Out of all lists; its memory stays until nothing of the program is on the stack. */
-static void conn_bury(struct conn *c)
+static void conn_retire(struct conn *c)
 {
     struct host *h = conn_host(c);
-    c->gone = true;
+    c->retired = true;
     list_remove(&c->in_ready);
     list_remove(&c->in_dirty);
     list_remove(&c->in_host);
-    list_push(&h->grave, &c->in_host);
+    list_push(&h->closed_conns, &c->in_host);
 }
 
-void net_bury(struct host *h)
+void net_free_closed(struct host *h)
 {
     struct list *at;
-    while (h->depth == 0 && (at = list_pop(&h->grave)))
+    while (h->depth == 0 && (at = list_pop(&h->closed_conns)))
         conn_free(LIST_OF(at, struct conn, in_host));
 }
 
@@ -347,26 +347,26 @@ static void conn_detach(struct conn *c)
     stream_release(s);
 }
 
-static void frame_late(void *ctx);
+static void frame_send_delayed(void *ctx);
 
 static void frame_delay(struct pipe *p, struct bytes frame)
 {
-    struct late *late = mem_alloc(sizeof *late + frame.size);
+    struct delayed_frame *late = mem_alloc(sizeof *late + frame.size);
     late->pipe = p;
     late->size = frame.size;
     memcpy(late->data, frame.data, frame.size);
-    list_push(&p->stream->lates, &late->in_stream);
+    list_push(&p->stream->delayed_frames, &late->in_stream);
     p->stream->refs++;
     p->stream->w->counts.frames_delayed++;
     world_after(p->stream->w, 1 + prng_below(&p->stream->w->random, pipe_link(p)->delay_ns),
-                frame_late, late);
+                frame_send_delayed, late);
 }
 
-static void frame_late(void *ctx)
+static void frame_send_delayed(void *ctx)
 {
-    struct late *late = ctx;
+    struct delayed_frame *late = ctx;
     struct stream *s = late->pipe->stream;
-    if (s->end[late->pipe->side] && !s->end[late->pipe->side]->over)
+    if (s->end[late->pipe->side] && !s->end[late->pipe->side]->broken)
         pipe_send(late->pipe, (struct bytes){late->data, late->size});
     list_remove(&late->in_stream);
     mem_free(late);
@@ -388,8 +388,8 @@ static void frame_send(struct pipe *p, struct bytes frame)
         w->counts.frames_lost++;
         return;
     }
-    if (prng_chance(&w->random, l->double_ppm)) {
-        w->counts.frames_doubled++;
+    if (prng_chance(&w->random, l->duplicate_ppm)) {
+        w->counts.frames_duplicated++;
         if (l->delay_ns && prng_chance(&w->random, 500000))
             frame_delay(p, frame);
         else
@@ -403,19 +403,19 @@ static void frame_send(struct pipe *p, struct bytes frame)
 
 /* Sends whole frames, as many as the window takes (one is always taken); returns the bytes taken.
  */
-static size_t frames_send(struct pipe *p, struct bytes out, size_t room)
+static size_t frames_send(struct pipe *p, struct bytes out, size_t space)
 {
     struct world *w = p->stream->w;
     size_t taken = 0;
     while (taken < out.size) {
         struct bytes left = {out.data + taken, out.size - taken};
         size_t n = w->options.frame(left);
-        if (n == 0 && room != SIZE_MAX) break;      /* the rest of it comes in a later turn */
+        if (n == 0 && space != SIZE_MAX) break;      /* the rest of it comes in a later turn */
         if (n == 0 || n > left.size) n = left.size; /* none of ours: let it pass as it is */
-        if (n > room && p->flying + p->arrived.size > 0) break;
+        if (n > space && p->in_flight + p->arrived.size > 0) break;
         frame_send(p, (struct bytes){left.data, n});
         taken += n;
-        room -= n < room ? n : room;
+        space -= n < space ? n : space;
     }
     return taken;
 }
@@ -427,12 +427,12 @@ static void conn_flush(struct conn *c, bool all)
     struct pipe *p = &s->pipe[c->side];
     struct buf *out = &c->base.out;
 
-    if (!s->open || c->over || out->size == 0) return;
-    size_t used = p->flying + p->arrived.size, room = all                ? SIZE_MAX
+    if (!s->open || c->broken || out->size == 0) return;
+    size_t used = p->in_flight + p->arrived.size, space = all                ? SIZE_MAX
                                                       : used < s->window ? s->window - used
                                                                          : 0;
     size_t n =
-        s->framed ? frames_send(p, buf_bytes(out), room) : (out->size < room ? out->size : room);
+        s->framed ? frames_send(p, buf_bytes(out), space) : (out->size < space ? out->size : space);
     if (!s->framed && n) pipe_send(p, (struct bytes){out->data, n});
     buf_drop_front(out, n);
     if (!prng_chance(&w->random, pipe_link(p)->reset_ppm)) return;
@@ -450,10 +450,10 @@ void net_flush(struct host *h)
     while ((at = list_pop(&h->dirty))) {
         struct conn *c = LIST_OF(at, struct conn, in_dirty);
         c->base.dirty = false;
-        if (c->base.out.size > IO_OUT_HIGH) c->base.above = true;
+        if (c->base.out.size > IO_OUT_HIGH) c->base.wants_drained = true;
         if (c->stream) conn_flush(c, false);
-        if (c->base.above && c->base.out.size < IO_OUT_LOW) {
-            c->base.above = false;
+        if (c->base.wants_drained && c->base.out.size < IO_OUT_LOW) {
+            c->base.wants_drained = false;
             c->drain = true;
             conn_ready(c);
         }
@@ -465,14 +465,14 @@ void net_dirty(struct io *io, struct io_conn *base)
     struct host *h = host_of(io);
     struct conn *c = (struct conn *)(void *)base;
     base->dirty = true;
-    if (h->dead || c->gone) return;
+    if (h->dead || c->retired) return;
     list_push(&h->dirty, &c->in_dirty);
 }
 
-static void conn_say_goodbye(struct conn *c, bool reset)
+static void conn_send_close(struct conn *c, bool reset)
 {
     struct stream *s = c->stream;
-    if (!s || !s->open || c->over) return;
+    if (!s || !s->open || c->broken) return;
     if (reset)
         pipe_reset(&s->pipe[c->side]);
     else
@@ -484,19 +484,19 @@ void net_close(struct io *io, struct io_conn *base, bool flush)
     struct host *h = host_of(io);
     struct conn *c = (struct conn *)(void *)base;
     if (h->dead) return;
-    ASSERT(!c->gone);
+    ASSERT(!c->retired);
     if (c->stream) {
         if (flush) conn_flush(c, true);
-        conn_say_goodbye(c, c->stream->pipe[!c->side].arrived.size > 0 && !flush);
+        conn_send_close(c, c->stream->pipe[!c->side].arrived.size > 0 && !flush);
     }
-    conn_bury(c);
+    conn_retire(c);
     conn_detach(c);
 }
 
 void net_pause(struct io *io, struct io_conn *base, bool paused)
 {
     struct conn *c = (struct conn *)(void *)base;
-    if (host_of(io)->dead || c->gone) return;
+    if (host_of(io)->dead || c->retired) return;
     if (c->paused) conn_ready(c);
     if (c->paused && !paused) c->resumed = true;
     c->paused = paused;
@@ -506,7 +506,7 @@ bool net_has_ended(struct io *io, struct io_conn *base)
 {
     const struct conn *c = (struct conn *)(void *)base;
     (void)io;
-    return c->over || !c->stream || c->stream->pipe[!c->side].ended;
+    return c->broken || !c->stream || c->stream->pipe[!c->side].ended;
 }
 
 void world_half_close(struct io_conn *base)
@@ -514,7 +514,7 @@ void world_half_close(struct io_conn *base)
     struct conn *c = (struct conn *)(void *)base;
     ASSERT(c->stream && c->stream->open);
     conn_flush(c, true);
-    conn_say_goodbye(c, false);
+    conn_send_close(c, false);
 }
 
 /* ---- handlers ---- */
@@ -530,27 +530,27 @@ struct conn *net_ready(struct host *h)
 
 static void conn_finish(struct conn *c, int error)
 {
-    conn_say_goodbye(c, error != 0);
-    conn_bury(c);
+    conn_send_close(c, error != 0);
+    conn_retire(c);
     conn_detach(c);
-    world_note(conn_host(c)->w, 'C', conn_host(c)->id, (uint64_t)-error);
+    world_hash_event(conn_host(c)->w, 'C', conn_host(c)->id, (uint64_t)-error);
     if (c->base.handler->closed) c->base.handler->closed(c->base.ctx, &c->base, error);
 }
 
 /* The sender may go on when its window opens. */
 static void window_opens(struct conn *sender)
 {
-    if (!sender || sender->over || sender->base.out.size == 0 || sender->base.dirty) return;
+    if (!sender || sender->broken || sender->base.out.size == 0 || sender->base.dirty) return;
     net_dirty(sender->base.io, &sender->base);
     host_ready(conn_host(sender));
 }
 
 /* Takes what has arrived, so much at most. */
-static size_t conn_take(struct conn *c, size_t room)
+static size_t conn_take(struct conn *c, size_t space)
 {
     struct pipe *p = &c->stream->pipe[!c->side];
     size_t n = p->arrived.size;
-    if (n > room) n = room;
+    if (n > space) n = space;
     if (n > READ_MAX) n = READ_MAX;
     if (n == 0) return 0;
     buf_append(&c->in, p->arrived.data, n);
@@ -566,11 +566,11 @@ static void conn_read(struct host *h, struct conn *c)
     bool resumed = c->resumed;
 
     c->resumed = false;
-    size_t room = c->base.in_limit > c->in.size ? c->base.in_limit - c->in.size : 0;
-    if (conn_take(c, room) == 0 && !(resumed && c->in.size)) return;
+    size_t space = c->base.in_limit > c->in.size ? c->base.in_limit - c->in.size : 0;
+    if (conn_take(c, space) == 0 && !(resumed && c->in.size)) return;
 
     size_t used = c->base.handler->data(c->base.ctx, &c->base, buf_bytes(&c->in));
-    if (c->gone || h->dead) return;
+    if (c->retired || h->dead) return;
     ASSERT(used <= c->in.size);
     buf_drop_front(&c->in, used);
     conn_count_kept(c);
@@ -586,29 +586,29 @@ void net_handle(struct host *h, struct conn *c)
     if (c->opened) {
         c->opened = false;
         if (c->base.handler->opened) c->base.handler->opened(c->base.ctx, &c->base);
-        if (c->gone || h->dead) return;
+        if (c->retired || h->dead) return;
     }
-    if (c->over) {
+    if (c->broken) {
         conn_finish(c, c->error);
         return;
     }
     if (!c->paused) {
         conn_read(h, c);
-        if (c->gone || h->dead) return;
-    } else if (io_conn_keeps(&c->base) && conn_take(c, READ_MAX) > 0) {
+        if (c->retired || h->dead) return;
+    } else if (io_conn_reads_while_paused(&c->base) && conn_take(c, READ_MAX) > 0) {
         conn_ready(c);
     }
     if (c->drain) {
         c->drain = false;
         if (c->base.handler->drained) c->base.handler->drained(c->base.ctx, &c->base);
-        if (c->gone || h->dead) return;
+        if (c->retired || h->dead) return;
     }
     struct pipe *p = &c->stream->pipe[!c->side];
     if (!p->ended || p->arrived.size || (c->resumed && !c->paused)) return;
     bool first = !c->base.ended;
     c->base.ended = true;
     if (first && c->base.handler->ended) c->base.handler->ended(c->base.ctx, &c->base);
-    if (!c->gone && !h->dead && !c->paused && !c->resumed) conn_finish(c, 0);
+    if (!c->retired && !h->dead && !c->paused && !c->resumed) conn_finish(c, 0);
 }
 
 /* ---- connecting ---- */
@@ -648,7 +648,7 @@ static struct io_listener *listener_find(const struct host *h, const char *addre
     return NULL;
 }
 
-static void connect_back(void *ctx)
+static void connect_completes(void *ctx)
 {
     struct stream *s = ctx;
     s->refs--;
@@ -669,7 +669,7 @@ static void connect_arrives(void *ctx)
 {
     struct stream *s = ctx;
     struct world *w = s->w;
-    struct world_link *there = &w->link[s->host[0]][s->host[1]],
+    struct world_link *forward = &w->link[s->host[0]][s->host[1]],
                       *back = &w->link[s->host[1]][s->host[0]];
     struct host *to = w->host[s->host[1]];
 
@@ -678,8 +678,8 @@ static void connect_arrives(void *ctx)
         stream_release(s);
         return;
     }
-    if (there->blocked || back->blocked || !to->powered) {
-        if (w->now < s->give_up) {
+    if (forward->blocked || back->blocked || !to->powered) {
+        if (w->now < s->connect_deadline) {
             world_after(w, 100 * MILLISECOND + prng_below(&w->random, SECOND), connect_arrives, s);
             return;
         }
@@ -688,8 +688,8 @@ static void connect_arrives(void *ctx)
         conn_break(s->end[0], -ETIMEDOUT);
         return;
     }
-    struct io_listener *l = to->on && !to->dead ? listener_find(to, s->address) : NULL;
-    if (l && !prng_chance(&w->random, there->refuse_ppm)) {
+    struct io_listener *l = to->running && !to->dead ? listener_find(to, s->address) : NULL;
+    if (l && !prng_chance(&w->random, forward->refuse_ppm)) {
         struct conn *c = conn_new(to, l->handler, l->ctx);
         c->stream = s;
         c->side = 1;
@@ -701,7 +701,7 @@ static void connect_arrives(void *ctx)
         w->counts.connects++;
         conn_ready(c);
     }
-    world_after(w, back->latency_ns + prng_below(&w->random, back->jitter_ns), connect_back, s);
+    world_after(w, back->latency_ns + prng_below(&w->random, back->jitter_ns), connect_completes, s);
 }
 
 struct io_conn *net_connect(struct io *io, const char *address, const struct io_handler *handler,
@@ -720,7 +720,7 @@ struct io_conn *net_connect(struct io *io, const char *address, const struct io_
     c->stream = s;
     s->end[0] = c;
     snprintf(s->address, sizeof s->address, "%s", address);
-    s->give_up = w->now + world_draw(w, SECOND, 5 * SECOND);
+    s->connect_deadline = w->now + world_draw(w, SECOND, 5 * SECOND);
     s->refs++;
     struct world_link *l = &w->link[h->id][s->host[1]];
     world_after(w, h->skew + l->latency_ns + prng_below(&w->random, l->jitter_ns), connect_arrives,
@@ -735,12 +735,12 @@ void net_reap(struct host *h, enum world_death how)
     struct list *at;
     while ((at = list_pop(&h->conns))) {
         struct conn *c = LIST_OF(at, struct conn, in_host);
-        if (how == WORLD_EXIT) conn_say_goodbye(c, prng_chance(&h->w->random, 500000));
+        if (how == WORLD_EXIT) conn_send_close(c, prng_chance(&h->w->random, 500000));
         conn_detach(c);
         conn_free(c);
     }
     while ((at = list_pop(&h->listeners))) mem_free(LIST_OF(at, struct io_listener, in_host));
-    while ((at = list_pop(&h->grave))) conn_free(LIST_OF(at, struct conn, in_host));
+    while ((at = list_pop(&h->closed_conns))) conn_free(LIST_OF(at, struct conn, in_host));
 }
 
 void world_reset_one(struct world *w)

@@ -3,12 +3,12 @@
 
 #include <stdarg.h>
 
-#define TURN_DELAY_NS (20 * MICROSECOND) /* from "something is ready" to the turn, at most */
-#define TURN_COST_MIN MICROSECOND
+#define ITERATION_DELAY_NS (20 * MICROSECOND) /* from "something is ready" to the turn, at most */
+#define ITERATION_COST_MIN MICROSECOND
 
 /* ---- the queue: a binary heap by (time, order of making) ---- */
 
-static bool place_before(const struct place *a, const struct place *b)
+static bool heap_entry_before(const struct heap_entry *a, const struct heap_entry *b)
 {
     return a->at != b->at ? a->at < b->at : a->order < b->order;
 }
@@ -19,9 +19,9 @@ static void heap_push(struct world *w, struct event *e)
         w->heap_capacity = w->heap_capacity ? 2 * w->heap_capacity : 256;
         w->heap = mem_realloc(w->heap, w->heap_capacity * sizeof *w->heap);
     }
-    struct place p = {e->at, e->order, e};
+    struct heap_entry p = {e->at, e->order, e};
     size_t i = w->heap_count++;
-    for (; i > 0 && place_before(&p, &w->heap[(i - 1) / 2]); i = (i - 1) / 2)
+    for (; i > 0 && heap_entry_before(&p, &w->heap[(i - 1) / 2]); i = (i - 1) / 2)
         w->heap[i] = w->heap[(i - 1) / 2];
     w->heap[i] = p;
 }
@@ -30,14 +30,14 @@ static struct event *heap_pop(struct world *w)
 {
     if (w->heap_count == 0) return NULL;
     struct event *first = w->heap[0].event;
-    struct place p = w->heap[--w->heap_count];
+    struct heap_entry p = w->heap[--w->heap_count];
     size_t i = 0;
     for (;;) {
         size_t child = 2 * i + 1;
         if (child >= w->heap_count) break;
-        if (child + 1 < w->heap_count && place_before(&w->heap[child + 1], &w->heap[child]))
+        if (child + 1 < w->heap_count && heap_entry_before(&w->heap[child + 1], &w->heap[child]))
             child++;
-        if (place_before(&p, &w->heap[child])) break;
+        if (heap_entry_before(&p, &w->heap[child])) break;
         w->heap[i] = w->heap[child];
         i = child;
     }
@@ -81,7 +81,7 @@ void world_run(struct world *w, uint64_t until, const bool *stop)
     if (!(stop && *stop) && w->now < until) w->now = until;
 }
 
-void world_note(struct world *w, uint64_t kind, uint64_t a, uint64_t b)
+void world_hash_event(struct world *w, uint64_t kind, uint64_t a, uint64_t b)
 {
     w->hash =
         hash_mix(w->hash + kind) ^ hash_mix(a + 0x51ed2701) * 3 ^ hash_mix(b + 0x9e3779b9) * 7;
@@ -178,35 +178,35 @@ const struct io_ops world_ops = {
     .file_size = disk_size,
     .file_write = disk_write,
     .file_read = disk_read,
-    .file_read_now = disk_read_now,
-    .file_write_now = disk_write_now,
+    .file_read_blocking = disk_read_now,
+    .file_write_blocking = disk_write_now,
     .file_rename = disk_rename,
     .file_remove = disk_remove,
     .file_list = disk_list,
-    .room = disk_room,
+    .disk_free_bytes = disk_free_bytes,
     .work = disk_work,
 };
 
 /* ---- turns ---- */
 
-static void host_turn(void *ctx);
+static void host_iteration(void *ctx);
 
-static void host_turn_at(struct host *h, uint64_t at)
+static void host_schedule_iteration(struct host *h, uint64_t at)
 {
     struct world *w = h->w;
     if (at < h->paused_until) at = h->paused_until;
     if (at < h->busy_until) at = h->busy_until;
     if (at < w->now) at = w->now;
-    if (h->next_turn && h->next_turn->at <= at) return;
-    event_cancel(&h->next_turn);
-    h->next_turn = world_event(w, at - w->now, host_turn, h);
+    if (h->next_iteration && h->next_iteration->at <= at) return;
+    event_cancel(&h->next_iteration);
+    h->next_iteration = world_event(w, at - w->now, host_iteration, h);
 }
 
 void host_ready(struct host *h)
 {
-    if (!h->on || h->dead || h->midway || h->depth)
+    if (!h->running || h->dead || h->interrupted || h->depth)
         return; /* in a turn: it looks again at its end */
-    host_turn_at(h, h->w->now + 1 + prng_below(&h->w->random, TURN_DELAY_NS));
+    host_schedule_iteration(h, h->w->now + 1 + prng_below(&h->w->random, ITERATION_DELAY_NS));
 }
 
 /* Runs handlers of what is ready, as many as were ready at the start. False: the turn was
@@ -217,7 +217,7 @@ static bool host_handlers(struct host *h)
     for (uint32_t count = 0; !h->dead && count < 256; count++) {
         uint64_t stall = host_stall(h);
         if (stall) {
-            h->midway = true;
+            h->interrupted = true;
             h->busy_until = w->now + h->skew + stall;
             return false;
         }
@@ -233,7 +233,7 @@ static bool host_handlers(struct host *h)
 static void host_died(struct host *h)
 {
     struct world *w = h->w;
-    event_cancel(&h->next_turn);
+    event_cancel(&h->next_iteration);
     if (w->options.died) w->options.died(w->options.ctx, h->id);
 }
 
@@ -242,50 +242,50 @@ static bool host_has_more(const struct host *h)
     return h->woken || !list_empty(&h->ready) || !list_empty(&h->finished);
 }
 
-static void host_turn(void *ctx)
+static void host_iteration(void *ctx)
 {
     struct host *h = ctx;
     struct world *w = h->w;
     uint64_t deadline = UINT64_MAX;
 
-    h->next_turn = NULL;
-    if (!h->on || h->dead) return;
+    h->next_iteration = NULL;
+    if (!h->running || h->dead) return;
     if (w->now < h->paused_until || w->now < h->busy_until) {
-        host_turn_at(h, w->now);
+        host_schedule_iteration(h, w->now);
         return;
     }
     world_enter(w, h->id);
-    h->midway = false;
-    bool whole = host_handlers(h);
-    if (!h->dead && whole) {
+    h->interrupted = false;
+    bool complete = host_handlers(h);
+    if (!h->dead && complete) {
         h->woken = false;
-        if (h->io.client.turn) deadline = h->io.client.turn(h->io.client.ctx, io_now_sim(&h->io));
-        w->counts.turns++;
+        if (h->io.client.end_iteration) deadline = h->io.client.end_iteration(h->io.client.ctx, io_now_sim(&h->io));
+        w->counts.iterations++;
     }
     uint64_t wait = deadline == UINT64_MAX ? UINT64_MAX : host_until(h, deadline);
-    if (!h->dead && whole) {
+    if (!h->dead && complete) {
         net_flush(h);
         disk_start(h);
-        h->busy_until = w->now + h->skew + TURN_COST_MIN + prng_below(&w->random, h->cpu.turn_ns);
+        h->busy_until = w->now + h->skew + ITERATION_COST_MIN + prng_below(&w->random, h->cpu.iteration_ns);
     }
     uint64_t end = w->now + h->skew;
     h->depth--;
     h->skew = 0;
     trace_use(NULL);
-    net_bury(h);
+    net_free_closed(h);
     if (h->dead) {
         host_died(h);
         return;
     }
-    if (!whole) {
-        host_turn_at(h, h->busy_until);
+    if (!complete) {
+        host_schedule_iteration(h, h->busy_until);
         return;
     }
     if (host_has_more(h))
-        host_turn_at(h, end);
+        host_schedule_iteration(h, end);
     else if (wait != UINT64_MAX)
-        host_turn_at(h, w->now + wait);
-    if (w->options.turned) w->options.turned(w->options.ctx, h->id);
+        host_schedule_iteration(h, w->now + wait);
+    if (w->options.after_iteration) w->options.after_iteration(w->options.ctx, h->id);
 }
 
 /* ---- programs ---- */
@@ -293,8 +293,8 @@ static void host_turn(void *ctx)
 void world_boot(struct world *w, uint32_t host)
 {
     struct host *h = w->host[host];
-    ASSERT(!h->on && !h->dead && h->depth == 0);
-    h->on = h->powered = true;
+    ASSERT(!h->running && !h->dead && h->depth == 0);
+    h->running = h->powered = true;
     h->io.client = (struct io_client){0};
     h->paused_until = 0;
     h->busy_until = w->now;
@@ -323,18 +323,18 @@ void world_leave(struct world *w, uint32_t host)
         if (h->busy_until < w->now + h->skew) h->busy_until = w->now + h->skew;
     }
     h->skew = 0;
-    net_bury(h);
+    net_free_closed(h);
     if (!h->dead) host_ready(h);
 }
 
 void world_die(struct world *w, uint32_t host)
 {
     struct host *h = w->host[host];
-    if (!h->on || h->dead) return;
+    if (!h->running || h->dead) return;
     h->dead = true;
     disk_crash(h);
-    world_note(w, 'D', host, h->depth);
-    world_say(w, host, "dies");
+    world_hash_event(w, 'D', host, h->depth);
+    world_log(w, host, "dies");
 }
 
 void world_reap(struct world *w, uint32_t host, enum world_death how)
@@ -343,8 +343,8 @@ void world_reap(struct world *w, uint32_t host, enum world_death how)
     ASSERT(h->dead && h->depth == 0);
     net_reap(h, how);
     disk_reap(h);
-    event_cancel(&h->next_turn);
-    h->on = h->dead = h->midway = h->woken = false;
+    event_cancel(&h->next_iteration);
+    h->running = h->dead = h->interrupted = h->woken = false;
     h->powered = how != WORLD_POWER;
     h->io.client = (struct io_client){0};
     if (how == WORLD_POWER) { /* the clock counts from the start of the machine */
@@ -354,9 +354,9 @@ void world_reap(struct world *w, uint32_t host, enum world_death how)
     }
 }
 
-bool world_on(const struct world *w, uint32_t host)
+bool world_is_running(const struct world *w, uint32_t host)
 {
-    return w->host[host]->on;
+    return w->host[host]->running;
 }
 
 bool world_dead(const struct world *w, uint32_t host)
@@ -376,8 +376,8 @@ void world_resume(struct world *w, uint32_t host)
     struct host *h = w->host[host];
     if (h->paused_until <= w->now) return;
     h->paused_until = w->now;
-    event_cancel(&h->next_turn);
-    if (h->on && !h->dead) host_turn_at(h, w->now);
+    event_cancel(&h->next_iteration);
+    if (h->running && !h->dead) host_schedule_iteration(h, w->now);
 }
 
 bool world_paused(const struct world *w, uint32_t host)
@@ -401,12 +401,12 @@ static struct host *host_new(struct world *w, uint32_t id)
     h->id = id;
     h->clock_base = world_draw(w, SECOND, 100000 * SECOND);
     prng_init(&h->random, prng_u64(&w->random));
-    struct list *const heads[] = {&h->conns, &h->ready,   &h->dirty,  &h->grave,    &h->listeners,
+    struct list *const heads[] = {&h->conns, &h->ready,   &h->dirty,  &h->closed_conns,    &h->listeners,
                                   &h->files, &h->handles, &h->queued, &h->inflight, &h->finished};
     for (size_t i = 0; i < sizeof heads / sizeof *heads; i++) list_init(heads[i]);
     h->disk = (struct world_disk){
         .write_ns = 80 * MICROSECOND, .write_jitter_ns = 200 * MICROSECOND, .capacity = 1ull << 32};
-    h->cpu = (struct world_cpu){.turn_ns = 20 * MICROSECOND};
+    h->cpu = (struct world_cpu){.iteration_ns = 20 * MICROSECOND};
     if (w->options.line) h->trace.sink = host_line;
     h->trace.sink_ctx = h;
     return h;
@@ -430,7 +430,7 @@ struct world *world_new(const struct world_options *options)
 void world_free(struct world *w)
 {
     if (!w) return;
-    for (uint32_t i = 0; i < w->options.hosts; i++) ASSERT(!w->host[i]->on);
+    for (uint32_t i = 0; i < w->options.hosts; i++) ASSERT(!w->host[i]->running);
     net_free(w);
     for (uint32_t i = 0; i < w->options.hosts; i++) {
         disk_free(w->host[i]);
@@ -456,7 +456,7 @@ const struct world_counts *world_counts(const struct world *w)
     return &w->counts;
 }
 
-void world_say(struct world *w, uint32_t host, const char *format, ...)
+void world_log(struct world *w, uint32_t host, const char *format, ...)
 {
     char text[TRACE_LINE_BYTES];
     va_list args;

@@ -40,7 +40,7 @@ struct world_options {
     void (*died)(
         void *ctx,
         uint32_t host); /* the program called world_die from within; free it, then world_reap */
-    void (*turned)(void *ctx, uint32_t host); /* after each turn; may be NULL */
+    void (*after_iteration)(void *ctx, uint32_t host); /* after each turn; may be NULL */
     void (*line)(void *ctx, uint32_t host,
                  const char *text); /* trace lines, for people; may be NULL */
     void *ctx;
@@ -54,7 +54,7 @@ struct world_link {
     uint32_t split_ppm;                       /* a write arrives in pieces */
     uint32_t reset_ppm;                       /* a write breaks the connection, somewhere within */
     uint32_t refuse_ppm;                      /* a connect is refused */
-    uint32_t drop_ppm, double_ppm, delay_ppm; /* frames */
+    uint32_t drop_ppm, duplicate_ppm, delay_ppm; /* frames */
     uint64_t delay_ns;                        /* at most, of a delayed frame */
 };
 
@@ -62,7 +62,7 @@ struct world_disk {
     uint64_t write_ns, write_jitter_ns; /* of one write */
     bool stalled;                       /* writes under way complete only after it ends */
     uint32_t error_ppm;                 /* a write fails with -EIO, part of it done */
-    uint32_t cut_ppm; /* a blocking write (start-up, pool) is the last thing the program does */
+    uint32_t crash_in_write_ppm; /* a blocking write (start-up, pool) is the last thing the program does */
     uint64_t capacity, taken; /* bytes; taken by somebody else */
 };
 
@@ -70,14 +70,14 @@ struct world_cpu {
     uint32_t stall_ppm; /* a reading of the clock, or a handler's start, comes late by up to
                            stall_ns; and a whole turn by three times that */
     uint64_t stall_ns;
-    uint64_t turn_ns; /* what a turn costs at most */
+    uint64_t iteration_ns; /* what a turn costs at most */
 };
 
 /* What happened, for coverage. */
 struct world_counts {
-    uint64_t events, turns, bytes, connects, refused, resets, timeouts, half_open, held;
-    uint64_t frames, frames_lost, frames_doubled, frames_delayed;
-    uint64_t writes, writes_torn, writes_lost, write_errors, write_cuts, no_space, stalls, works;
+    uint64_t events, iterations, bytes, connects, refused, resets, timeouts, half_open, held;
+    uint64_t frames, frames_lost, frames_duplicated, frames_delayed;
+    uint64_t writes, writes_torn, writes_lost, write_errors, write_crashes, no_space, stalls, works;
 };
 
 struct world *world_new(const struct world_options *options);
@@ -88,9 +88,9 @@ uint64_t world_now(const struct world *w); /* ns since the start of the world, t
 uint64_t world_hash(const struct world *w);
 const struct world_counts *world_counts(const struct world *w);
 /* Mixes something that happened into the hash. */
-void world_note(struct world *w, uint64_t kind, uint64_t a, uint64_t b);
+void world_hash_event(struct world *w, uint64_t kind, uint64_t a, uint64_t b);
 /* A line into the trace of a host (and to `line`). */
-void world_say(struct world *w, uint32_t host, const char *format, ...)
+void world_log(struct world *w, uint32_t host, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
 /* Calls fn(ctx) after `delay`. */
@@ -102,7 +102,7 @@ void world_run(struct world *w, uint64_t until, const bool *stop);
 
 struct io *world_io(struct world *w, uint32_t host);
 struct trace *world_trace(struct world *w, uint32_t host); /* for its program */
-bool world_on(const struct world *w, uint32_t host);       /* a program runs there */
+bool world_is_running(const struct world *w, uint32_t host);       /* a program runs there */
 bool world_dead(const struct world *w,
                 uint32_t host); /* world_die was called, world_reap not yet */
 
@@ -138,8 +138,8 @@ enum world_damage { WORLD_FLIP, WORLD_ZERO, WORLD_MISDIRECT, WORLD_DAMAGES };
 /* Damages one block of a host that is down: one that was acknowledged, and acknowledged before a
  * later write was begun, so that what the log says about `synced` covers it. False: there is none.
  */
-bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *what,
-                  size_t what_size);
+bool world_damage(struct world *w, uint32_t host, enum world_damage kind, char *description,
+                  size_t description_size);
 
 /* Takes all files away from a host that is down. */
 void world_format(struct world *w, uint32_t host);
@@ -148,7 +148,7 @@ void world_format(struct world *w, uint32_t host);
  * all that is there. */
 struct world_copy;
 struct world_copy *world_copy_disk(struct world *w, uint32_t host);
-void world_put_back(struct world *w, uint32_t host, const struct world_copy *copy);
+void world_restore_disk(struct world *w, uint32_t host, const struct world_copy *copy);
 void world_copy_free(struct world_copy *copy);
 
 #endif
