@@ -23,10 +23,9 @@ FUZZ_SECONDS ?= 60
 PREFIX    ?= /usr/local
 RUN       ?=
 
-.PHONY: all program run test quick apps sim soak soak-real upgrade-test canary fuzz bench check format deb deb-test install clean deps help
+.PHONY: all program simulator run test quick apps sim soak soak-real upgrade-test canary fuzz bench check format deb deb-test install clean deps help
 all: $(BUILD)/build.ninja
 	@ninja -C $(BUILD)
-	@ln -sfn src/cli/synod $(SYNOD)
 
 deps:
 	@tools/deps
@@ -36,12 +35,12 @@ $(BUILD)/build.ninja: | deps
 
 # The program alone: no tests.
 program: $(BUILD)/build.ninja
-	@ninja -C $(BUILD) src/cli/synod
-	@ln -sfn src/cli/synod $(SYNOD)
+	@ninja -C $(BUILD) synod
 
 run: program
 	@tools/deps --demo || true   # the demo leaves out what is not there
-	$(SYNOD) demo $(RUN)
+	@ninja -C $(BUILD) synod-demo
+	$(BUILD)/synod-demo $(RUN)
 
 test: all
 	@tools/deps --test
@@ -55,11 +54,14 @@ apps: program
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 
-sim: program
-	$(SYNOD) sim --seeds $(SEEDS)
+simulator: $(BUILD)/build.ninja
+	@ninja -C $(BUILD) synod-sim
 
-soak: program
-	$(SYNOD) sim --soak-hours $(SOAK_HOURS)
+sim: simulator
+	$(BUILD)/synod-sim --seeds $(SEEDS)
+
+soak: simulator
+	$(BUILD)/synod-sim --soak-hours $(SOAK_HOURS)
 
 soak-real: program
 	/usr/bin/python3 tests/real/soak.py $(SYNOD) --minutes $(SOAK_MINUTES)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What is in a package index that lies in synod as hashes pkg:NAME (`synod demo` loads one): packages and sizes by section, and
+"""What is in a package index that lies in synod as hashes pkg:NAME (`synod-demo` loads one): packages and sizes by section, and
 which packages most others need. Dask's worker processes read a snapshot in parallel, each split from a node that has it."""
 import argparse
 import json
@@ -78,7 +78,7 @@ def compute(snapshot, options, fields):
 
 def check(total, match, fields):
     if not total.packages:
-        raise Trouble(f"no hash matches {match}; `synod demo` loads a package index")
+        raise Trouble(f"no hash matches {match}; `synod-demo` loads a package index")
     for field in fields.values():
         if field not in total.fields:
             raise Trouble(f"none of the {sum(total.packages.values())} hashes that match {match} has a field {field}")

@@ -14,12 +14,7 @@ int cmd_set(int argc, char **argv);
 int cmd_job(int argc, char **argv);
 int cmd_export(int argc, char **argv);
 int cmd_import(int argc, char **argv);
-int cmd_demo(int argc, char **argv);
 int cmd_bench(int argc, char **argv);
-
-/* Each in a file of its name that need not be there: src/cli/meson.build tells by WITH_SIM and so
- * on which are. */
-int cmd_sim(int argc, char **argv);
 int cmd_log(int argc, char **argv);
 int cmd_explain(int argc, char **argv);
 

@@ -28,17 +28,9 @@ static const struct command commands[] = {
     {"job", cmd_job, "map, reduce and query many keys where they are"},
     {"export", cmd_export, "write everything into a dump that Redis and Valkey read"},
     {"import", cmd_import, "write what a dump of Redis's or Valkey's holds"},
-    {"demo", cmd_demo, "see it work: load real data, kill a leader, count"},
     {"bench", cmd_bench, "generate load and measure"},
-#ifdef WITH_EXPLAIN
     {"explain", cmd_explain, "run one command and show its way through the cluster"},
-#endif
-#ifdef WITH_LOG
     {"log", cmd_log, "read a node's log for people"},
-#endif
-#ifdef WITH_SIM
-    {"sim", cmd_sim, "run clusters in a simulated, failing world"},
-#endif
     {"version", cmd_version, "print the version"},
     {"help", cmd_help, "print this"},
 };
@@ -86,6 +78,11 @@ int main(int argc, char **argv)
         if (fflush(stdout) != 0 && status == EXIT_DONE)
             status = cli_fail("cannot write the output");
         return status == OPTIONS_HELPED ? EXIT_DONE : status;
+    }
+    if (strcmp(name, "sim") == 0 || strcmp(name, "demo") == 0) {
+        fprintf(stderr, "synod: '%s' is the separate program synod-%s; `make` builds it\n", name,
+                name);
+        return EXIT_USAGE;
     }
     fprintf(stderr, "synod: there is no command '%s'; see `synod help`\n", name);
     return EXIT_USAGE;

@@ -6,14 +6,15 @@
 #include "demo/demo.h"
 #include "cli/client.h"
 #include "cli/clock.h"
-#include "cli/commands.h"
 #include "demo/packages.h"
 
 #include "base/mem.h"
 
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static const char usage[] =
@@ -139,6 +140,9 @@ static int cluster_begin(struct demo *d, const struct demo_request *q, bool *fre
     if (status != EXIT_DONE) return status;
     *fresh = !found;
     d->own = true;
+    if (!path_beside_program("synod", d->server_program))
+        return cli_fail("cannot find the synod program beside synod-demo; run `make program`");
+    d->cluster.program = d->server_program;
     if (!found) {
         struct cluster *c = &d->cluster;
         if (strlen(q->dir) >= CLUSTER_DIR_MAX) return cli_fail("the path %s is too long", q->dir);
@@ -268,8 +272,10 @@ static int demo_run(struct demo *d, const char *command, const struct demo_reque
     return status;
 }
 
-int cmd_demo(int argc, char **argv)
+int main(int argc, char **argv)
 {
+    umask(S_IRWXG | S_IRWXO);
+    signal(SIGPIPE, SIG_IGN);
     struct demo_request q = {.dir = "./synod-data", .port = 7001, .groups = 16, .nodes = 3};
     const struct option table[] = {
         {"exit", OPTION_FLAG, &q.leave, .help = "end the cluster at the end"},
@@ -302,5 +308,5 @@ int cmd_demo(int argc, char **argv)
         mem_free(d);
     }
     options_text_free(&text);
-    return status;
+    return status == OPTIONS_HELPED ? EXIT_DONE : status;
 }

@@ -7,6 +7,7 @@
 
 #include "cli/progress.h"
 #include "cli/local/cluster.h"
+#include "demo/example.h"
 #include "demo/loader.h"
 #include "cli/admin/status_parse.h"
 #include "demo/writer.h"
@@ -26,6 +27,7 @@ struct probe {
 enum stage { STAGE_BEFORE, STAGE_KILLED, STAGE_BACK, STAGE_CALM };
 
 struct demo {
+    char server_program[EXAMPLE_PATH_MAX];
     struct cluster cluster;
     bool own; /* the cluster is ours to kill; else --at */
     enum stage stage;

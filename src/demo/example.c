@@ -11,15 +11,21 @@ static bool is_there(const char *directory, const char *name, char path[EXAMPLE_
     return size > 0 && size < EXAMPLE_PATH_MAX && access(path, R_OK) == 0;
 }
 
-bool example_find(const char *name, char path[EXAMPLE_PATH_MAX])
+bool path_beside_program(const char *name, char path[EXAMPLE_PATH_MAX])
 {
-    char directory[PATH_MAX + 64];
-    if (is_there("examples", name, path) || is_there(SYNOD_DATADIR, name, path)) return true;
+    char directory[PATH_MAX + 1];
     ssize_t size = readlink("/proc/self/exe", directory, PATH_MAX);
     if (size <= 0) return false;
     directory[size] = 0;
     char *slash = strrchr(directory, '/');
     if (!slash) return false;
-    strcpy(slash, "/../../../examples");
+    *slash = 0;
     return is_there(directory, name, path);
+}
+
+bool example_find(const char *name, char path[EXAMPLE_PATH_MAX])
+{
+    char directory[EXAMPLE_PATH_MAX];
+    if (is_there("examples", name, path)) return true;
+    return path_beside_program("../examples", directory) && is_there(directory, name, path);
 }

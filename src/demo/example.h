@@ -11,4 +11,8 @@
  * build/src/cli, or where it was installed. False: it is in neither. */
 bool example_find(const char *name, char path[EXAMPLE_PATH_MAX]);
 
+/* Writes the path of `name`, relative to the directory of this program, to `path`. Returns false if
+ * no such readable file exists. */
+bool path_beside_program(const char *name, char path[EXAMPLE_PATH_MAX]);
+
 #endif

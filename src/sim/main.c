@@ -4,7 +4,6 @@
  * Seeds run in child processes, so that a failed assertion is a failed seed and not the end. */
 #include "base/mutant.h"
 #include "cli/clock.h"
-#include "cli/commands.h"
 #include "cli/options.h"
 #include "sim/sim.h"
 
@@ -54,7 +53,7 @@ static void failure_print(const struct settings *s, uint64_t seed, const struct 
 {
     printf("FAILED seed %llu: %s: %s\n", (unsigned long long)seed, sim_class_name(r->class),
            r->why);
-    printf("  repeat: synod sim --seed %llu", (unsigned long long)seed);
+    printf("  repeat: synod-sim --seed %llu", (unsigned long long)seed);
     if (s->ticks) printf(" --ticks %llu", (unsigned long long)s->ticks);
     if (s->nodes) printf(" --nodes %llu", (unsigned long long)s->nodes);
     if (s->mode) printf(" --mode %s", sim_mode_names[s->mode]);
@@ -284,7 +283,7 @@ static int run_many(const struct settings *s)
     return t.failed ? EXIT_FAILED : EXIT_DONE;
 }
 
-int cmd_sim(int argc, char **argv)
+static int simulate(int argc, char **argv)
 {
     struct settings s = {.seed = 1, .jobs = 2};
     const struct option table[] = {
@@ -310,7 +309,7 @@ int cmd_sim(int argc, char **argv)
         {"quiet", OPTION_FLAG, &s.quiet, 0, 0, NULL, NULL, "failures and the count only", NULL},
         {0},
     };
-    const struct options options = {"usage: synod sim --seed S | --seeds N [options]\n", table};
+    const struct options options = {"usage: synod-sim --seed S | --seeds N [options]\n", table};
     int status = options_parse(&options, argc, argv, NULL, NULL);
     if (status != EXIT_DONE) return status;
     if (s.mutant && !mutant_set(s.mutant))
@@ -322,4 +321,10 @@ int cmd_sim(int argc, char **argv)
                                  .verbose = s.verbose};
     if (s.verbose) (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* an assertion does not flush */
     return s.seeds || s.soak_hours ? run_many(&s) : run_one(&s);
+}
+
+int main(int argc, char **argv)
+{
+    int status = simulate(argc, argv);
+    return status == OPTIONS_HELPED ? EXIT_DONE : status;
 }

@@ -26,6 +26,11 @@ def synod(*words, timeout=60):
     return subprocess.run([SYNOD, *words], capture_output=True, text=True, timeout=timeout, check=False)
 
 
+def demo(*words):
+    program = os.path.join(os.path.dirname(os.path.abspath(SYNOD)), "synod-demo")
+    return subprocess.run([program, *words], capture_output=True, text=True, timeout=60, check=False)
+
+
 def free_port():
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
@@ -47,7 +52,7 @@ def check_usage():
 
 def check_against_redis(port):
     at = f"127.0.0.1:{port}"
-    done = synod("demo", "--at", at, "--file", SAMPLE)
+    done = demo("--at", at, "--file", SAMPLE)
     case("the demo loads and reads back all records", done.returncode == 0 and "0 missing, 0 different" in done.stdout, done)
     case("each record is one key", redis(port, "dbsize") == "300", redis(port, "dbsize"))
     with open(SAMPLE, encoding="utf-8") as sample:
@@ -67,7 +72,7 @@ def check_against_redis(port):
     done = synod("bench", "--at", at, "--json", "--ms", "300", "--warmup-ms", "0", "--mix", "set")
     case("errors are counted by their kind, and are no operations", done.returncode == 1 and
          json.loads(done.stdout)["ops"] == 0 and json.loads(done.stdout)["errors"].get("OOM", 0) > 0, done)
-    done = synod("demo", "--at", at, "--file", SAMPLE)
+    done = demo("--at", at, "--file", SAMPLE)
     case("the demo fails when a write is refused for good", done.returncode == 1 and "OOM" in done.stderr, done)
     case("a server that is no synod is told apart", synod("status", "--at", at).returncode == 1)
 

@@ -1,6 +1,6 @@
 # Real processes: the program's own command line, clusters of it through good and bad days, real clients.
 if is_variable('cli_dep')
-  test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
+  test('cli', executable('test_cli', 'test_cli.c', include_directories: test_inc, dependencies: [demo_dep, cmocka]),
     suite: 'unit')
   test('cli-diagram', executable('test_diagram', 'test_diagram.c', include_directories: test_inc, dependencies: [cli_dep, cmocka]),
     suite: 'unit')
@@ -15,7 +15,7 @@ endif
 if is_variable('synod')
   # Debian's python3 is the one that has python3-redis, whatever else is called python3 on the path.
   python3 = find_program('/usr/bin/python3', 'python3')
-  test('cli-redis', python3, suite: 'real', timeout: 120,
+  test('cli-redis', python3, suite: 'real', timeout: 120, depends: synod_demo,
     args: [files('cli_redis.py'), synod, files('../../examples/data/packages.sample')])
 
   test('cli-jobs', python3, suite: 'real', timeout: 300, args: [files('cli_jobs.py'), synod])

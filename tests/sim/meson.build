@@ -2,7 +2,6 @@ test('world', executable('test_world', 'test_world.c', include_directories: test
   suite: 'unit')
 
 # Seeds: the count is SIM_SEEDS (200). Some run twice, to see that the same seed makes the same run.
-synod_sim = executable('synod_sim', 'sim_main.c', '../../src/sim/main.c', include_directories: inc, dependencies: [sim_dep, cli_dep])
 test('sim', find_program('run-seeds'), args: [synod_sim], suite: 'sim', timeout: 1200, priority: 1)
 
 test('check', executable('test_check', 'test_check.c', include_directories: test_inc, dependencies: [check_dep, cmocka]),

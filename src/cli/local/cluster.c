@@ -218,7 +218,7 @@ static void args_of_node(const struct cluster *c, unsigned n, unsigned via, stru
 }
 
 /* In the child: everything of the parent's is left behind. Does not return. */
-static _Noreturn void node_become(struct args *a, int log)
+static _Noreturn void node_become(const char *program, struct args *a, int log)
 {
     setsid();
     int null = open("/dev/null", O_RDONLY);
@@ -234,8 +234,8 @@ static _Noreturn void node_become(struct args *a, int log)
 
     char *argv[ARGS_MAX + 2] = {"synod", "server"};
     memcpy(argv + 2, a->v + 1, (size_t)a->count * sizeof *argv); /* with the ending NULL */
-    execv("/proc/self/exe", argv);
-    dprintf(STDERR_FILENO, "synod: cannot run /proc/self/exe: %s\n", strerror(errno));
+    execv(program, argv);
+    dprintf(STDERR_FILENO, "synod: cannot run %s: %s\n", program, strerror(errno));
     _exit(EXIT_FAILED);
 }
 
@@ -249,14 +249,14 @@ pid_t cluster_pid(const struct cluster *c, unsigned n)
 
 /* Forks and becomes the server in the child. Returns when the child is the server or is gone, so
  * that whoever looks at its arguments from then on sees the server's: the pid, or -1. */
-static pid_t node_spawn(struct args *a, int log)
+static pid_t node_spawn(const char *program, struct args *a, int log)
 {
     int gate[2];
     char nothing;
     if (pipe2(gate, O_CLOEXEC) < 0) return -1;
     fflush(NULL);
     pid_t pid = fork();
-    if (pid == 0) node_become(a, log);
+    if (pid == 0) node_become(program, a, log);
     close(gate[1]);
     while (pid > 0 && read(gate[0], &nothing, 1) < 0 && errno == EINTR) continue;
     close(gate[0]);
@@ -286,7 +286,7 @@ int cluster_start(const struct cluster *c, unsigned n)
     if (log < 0) return cli_fail("cannot write %s: %s", path, strerror(errno));
     struct args a;
     args_of_node(c, n, via, &a);
-    pid_t pid = node_spawn(&a, log);
+    pid_t pid = node_spawn(c->program ? c->program : "/proc/self/exe", &a, log);
     args_free(&a);
     close(log);
     if (pid < 0) return cli_fail("cannot start a process: %s", strerror(errno));

@@ -34,7 +34,8 @@ struct cluster {
     bool founded;
     unsigned port;
     unsigned groups;
-    struct buf extra; /* lines "name value" for every node's server; no NUL */
+    const char *program; /* path of the server program (borrowed), or NULL for this program */
+    struct buf extra;    /* lines "name value" for every node's server; no NUL */
 };
 
 /* Fills *c from DIR/cluster.conf. `found`, if not NULL, is set to whether there is one, and its
