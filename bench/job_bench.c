@@ -100,7 +100,8 @@ static void query(const char *line, const struct buf *stream, int rounds)
         struct record r;
         double from = seconds();
         while (record_next(&in, &r) == RECORD_OK)
-            if (job_spec_matches(&s, r.key, r.type) && aggregate_feed(a, &r) != AGGREGATE_OK) exit(1);
+            if (job_spec_matches(&s, r.key, r.type) && aggregate_feed(a, &r) != AGGREGATE_OK)
+                exit(1);
         aggregate_finish(a, no_row, &sum);
         double rate = RECORDS / (seconds() - from) / 1e6;
         if (rate > best) best = rate;

@@ -160,12 +160,12 @@ static void bench_space(const char *dir, uint8_t (*key)[KEY_SIZE], const unsigne
     struct bench_io io = {.io = {.ops = &ops}};
     struct value_cache *cache = value_cache_new(64u << 20), *none = value_cache_new(0);
     struct layers_options o = {.io = &io.io,
-                              .engine = e,
-                              .cache = cache,
-                              .lo = BYTES("\0"),
-                              .hi = BYTES("\x40"),
-                              .applied_key = BYTES("\xff\xff\1"),
-                              .flushed = bench_flushed};
+                               .engine = e,
+                               .cache = cache,
+                               .lo = BYTES("\0"),
+                               .hi = BYTES("\x40"),
+                               .applied_key = BYTES("\xff\xff\1"),
+                               .flushed = bench_flushed};
     struct layers *s = layers_new(&o);
     uint8_t value[VALUE_SIZE];
     struct bytes v = bytes_of(value, VALUE_SIZE);
@@ -274,7 +274,8 @@ static void transfer_fill(struct transfer *t, struct shard *s, uint64_t total, s
         layers_put(s->layers, ++position, buf_bytes(&key), bytes_of(value, size));
         layers_set_applied(s->layers, position);
         s->applied = position;
-        if (layers_memtable_bytes(s->layers) > 64u << 20 && shard_flush(s)) transfer_work(t, &ns, &ns);
+        if (layers_memtable_bytes(s->layers) > 64u << 20 && shard_flush(s))
+            transfer_work(t, &ns, &ns);
     }
     if (shard_flush(s)) transfer_work(t, &ns, &ns);
     buf_deinit(&key);

@@ -58,14 +58,14 @@ static void decode_body(struct bytes body)
 static void decode_block(struct bytes payload)
 {
     struct wal_block_header h = {.wal_id = ID,
-                             .sequence = 1,
-                             .epoch = 1,
-                             .lsn = 1,
-                             .oldest = 1,
-                             .page_index = 1,
-                             .count = 1,
-                             .payload = (uint32_t)payload.size},
-                        back;
+                                 .sequence = 1,
+                                 .epoch = 1,
+                                 .lsn = 1,
+                                 .oldest = 1,
+                                 .page_index = 1,
+                                 .count = 1,
+                                 .payload = (uint32_t)payload.size},
+                            back;
     uint8_t *out = mem_alloc((size_t)wal_block_disk_size(&h));
     if (payload.size) memcpy(out + sizeof h, payload.data, payload.size);
     wal_block_encode(&h, out);
@@ -84,7 +84,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 0: decode_body(in); break;
     case 1: decode_records(in); break;
     case 2: decode_block(in); break;
-    default: (void)wal_block_decode(in, ID, 0, &block); (void)wal_segment_header_decode(in, &segment);
+    default:
+        (void)wal_block_decode(in, ID, 0, &block);
+        (void)wal_segment_header_decode(in, &segment);
     }
     return 0;
 }

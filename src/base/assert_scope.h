@@ -1,9 +1,9 @@
 /* Scopes in which a failed ASSERT returns to the caller instead of ending the process.
  *
- * A scope is only for code whose whole state its caller can discard (redis/command/contain.h). The failure
- * unwinds by longjmp, so memory that the abandoned functions owned is leaked. Calls from a scope
- * into code with lasting state must be enclosed in assert_suspend and assert_resume, which keeps
- * assertions there fatal. Threading: a scope belongs to the thread that entered it. */
+ * A scope is only for code whose whole state its caller can discard (redis/command/contain.h). The
+ * failure unwinds by longjmp, so memory that the abandoned functions owned is leaked. Calls from a
+ * scope into code with lasting state must be enclosed in assert_suspend and assert_resume, which
+ * keeps assertions there fatal. Threading: a scope belongs to the thread that entered it. */
 #ifndef SYNOD_BASE_ASSERT_SCOPE_H
 #define SYNOD_BASE_ASSERT_SCOPE_H
 

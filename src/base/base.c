@@ -86,7 +86,7 @@ _Noreturn void assert_fail(const char *expression, const char *file, int line)
     abort();
 }
 
-#define HUGE_PAGE ((uintptr_t)2 << 20)
+#define HUGE_PAGE                 ((uintptr_t)2 << 20)
 #define HUGE_PAGE_ALLOC_BYTES_MIN (256u << 10)
 
 /* The first touch of a page costs more than copying it. So where large buffers lie, the pages are
@@ -107,7 +107,8 @@ uint64_t mem_allocated_total(void)
 
 static void *mem_check(void *p, size_t size)
 {
-    if (size >= MEM_COUNTED_BYTES_MIN) atomic_fetch_add_explicit(&allocated_total, size, memory_order_relaxed);
+    if (size >= MEM_COUNTED_BYTES_MIN)
+        atomic_fetch_add_explicit(&allocated_total, size, memory_order_relaxed);
     if (p && size >= HUGE_PAGE_ALLOC_BYTES_MIN) advise_huge_pages(p, size);
     if (p || size == 0) return p;
     fprintf(stderr,

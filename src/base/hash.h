@@ -6,7 +6,8 @@
 #include "base/bytes.h"
 
 uint64_t hash64(struct bytes s, uint64_t seed);
-uint64_t hash64_concat(struct bytes s, struct bytes suffix, uint64_t seed); /* as if they were one */
+uint64_t hash64_concat(struct bytes s, struct bytes suffix,
+                       uint64_t seed); /* as if they were one */
 
 static inline uint64_t hash_mix(uint64_t x)
 {

@@ -92,22 +92,23 @@ struct io_work {
     void *ctx;
     bool batch; /* a long computation: on threads of their own, which nothing else waits for, at low
                    priority. They live as long as the backend does */
-    bool client_waiting; /* a client waits for it, and it may take long: on threads of their own, too */
+    bool client_waiting; /* a client waits for it, and it may take long: on threads of their own,
+                            too */
     void *backend[4];
 };
 
 /* A turn as the backend saw it, from waking up until it has nothing left to do. */
 struct io_iteration {
-    uint64_t ns, cpu_ns; /* by the clock; of the processor, for it may have been somebody else's */
-    uint64_t ended_at;      /* io_now */
-    const char *activity;    /* the longest part of it, as io_doing named it; NULL: no such turn */
-    uint32_t group;      /* UINT32_MAX: none */
+    uint64_t ns, cpu_ns;  /* by the clock; of the processor, for it may have been somebody else's */
+    uint64_t ended_at;    /* io_now */
+    const char *activity; /* the longest part of it, as io_doing named it; NULL: no such turn */
+    uint32_t group;       /* UINT32_MAX: none */
 };
 
 #define IO_STALL_NS (10 * 1000000ull) /* ns: none should be */
 
 struct io_loop_stats {
-    uint64_t stall_count;                 /* of long ones */
+    uint64_t stall_count;                        /* of long ones */
     struct io_iteration longest, longest_recent; /* lately: the longest of the last minute or two */
 };
 
@@ -138,9 +139,9 @@ struct io_ops {
     void (*file_write)(struct io *, struct io_file *, struct io_write *);
     void (*file_read)(struct io *, struct io_file *, struct io_read *);
     int64_t (*file_read_blocking)(struct io *, struct io_file *, void *data, size_t size,
-                             uint64_t offset);
+                                  uint64_t offset);
     int (*file_write_blocking)(struct io *, struct io_file *, const void *data, size_t size,
-                          uint64_t offset);
+                               uint64_t offset);
     int (*file_rename)(struct io *, const char *from, const char *to);
     int (*file_remove)(struct io *, const char *name);
     int (*file_list)(struct io *, const char *prefix, void (*each)(void *ctx, const char *name),
@@ -167,17 +168,18 @@ struct io_conn {
     const struct io_handler *handler;
     void *ctx;
     void *user;
-    struct buf out;  /* bytes to send; the backend takes them away */
-    size_t sending;  /* bytes that the backend took out of `out` and has not sent yet */
-    size_t in_limit; /* see io_handler.data; default 64 KiB */
-    size_t paused_input_max;     /* see io_conn_set_keep */
-    size_t input_bytes;     /* bytes that have arrived and are not consumed */
+    struct buf out;          /* bytes to send; the backend takes them away */
+    size_t sending;          /* bytes that the backend took out of `out` and has not sent yet */
+    size_t in_limit;         /* see io_handler.data; default 64 KiB */
+    size_t paused_input_max; /* see io_conn_set_keep */
+    size_t input_bytes;      /* bytes that have arrived and are not consumed */
     size_t input_memory;
     char peer[64];         /* "address:port" of the other side */
-    bool tls;           /* it speaks TLS */
+    bool tls;              /* it speaks TLS */
     const char *cert_user; /* the user that the other side's certificate names; NULL: none */
     bool ended;            /* the other end has sent all that it will (io_handler.ended) */
-    bool dirty, wants_drained;     /* the backend's own: queued for sending; out was above IO_OUT_HIGH */
+    bool dirty,
+        wants_drained; /* the backend's own: queued for sending; out was above IO_OUT_HIGH */
 };
 
 /* ---- calls (thin, so that a backend is one table) ---- */
@@ -287,7 +289,8 @@ static inline void io_conn_account_input(struct io_conn *c, size_t input_bytes, 
 /* Is a connection to be read although it is paused? For backends. */
 static inline bool io_conn_reads_while_paused(const struct io_conn *c)
 {
-    return c->input_bytes < c->paused_input_max && (!c->io->input_memory_max || c->io->input_memory < c->io->input_memory_max);
+    return c->input_bytes < c->paused_input_max &&
+           (!c->io->input_memory_max || c->io->input_memory < c->io->input_memory_max);
 }
 
 /* Files live in the node's data directory; names are plain (no '/'). create_size > 0: if the file
@@ -320,13 +323,13 @@ static inline void io_file_read(struct io *io, struct io_file *f, struct io_read
 /* Blocking forms for start-up and for io_work functions: bytes read or -errno; 0 or -errno once
  * durable. Any thread, any alignment. The first read of a file after opening sees only durable
  * bytes (the backend fsyncs on open). */
-static inline int64_t io_file_read_blocking(struct io *io, struct io_file *f, void *data, size_t size,
-                                       uint64_t offset)
+static inline int64_t io_file_read_blocking(struct io *io, struct io_file *f, void *data,
+                                            size_t size, uint64_t offset)
 {
     return io->ops->file_read_blocking(io, f, data, size, offset);
 }
-static inline int io_file_write_blocking(struct io *io, struct io_file *f, const void *data, size_t size,
-                                    uint64_t offset)
+static inline int io_file_write_blocking(struct io *io, struct io_file *f, const void *data,
+                                         size_t size, uint64_t offset)
 {
     return io->ops->file_write_blocking(io, f, data, size, offset);
 }

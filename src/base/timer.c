@@ -12,7 +12,8 @@ static void heap_put(struct timer_heap *timers, struct timer *timer, uint32_t in
 static void sift(struct timer_heap *timers, struct timer *timer, uint32_t index)
 {
     struct timer **heap = timers->heap;
-    for (; index > 1 && heap[index / 2]->at > timer->at; index /= 2) heap_put(timers, heap[index / 2], index);
+    for (; index > 1 && heap[index / 2]->at > timer->at; index /= 2)
+        heap_put(timers, heap[index / 2], index);
     for (uint32_t child; (child = 2 * index) <= timers->count; index = child) {
         if (child < timers->count && heap[child + 1]->at < heap[child]->at) child++;
         if (heap[child]->at >= timer->at) break;

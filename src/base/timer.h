@@ -12,7 +12,7 @@ struct timer {
     uint32_t heap_index; /* in the heap; 0: not set */
 };
 
-struct timer_heap {          /* {0} is empty */
+struct timer_heap {      /* {0} is empty */
     struct timer **heap; /* from [1] on */
     uint32_t count, capacity;
     uint64_t earliest_allowed; /* that one may be set to */

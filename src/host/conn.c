@@ -498,7 +498,7 @@ int conn_listen(struct io *io, const char *address, const struct io_handler *han
     *out = NULL;
     enum tls_role role = bytes_starts_with(bytes_str(address), HOST_TLS)         ? TLS_ACCEPT_CLIENT
                          : bytes_starts_with(bytes_str(address), HOST_TLS_NODES) ? TLS_ACCEPT_NODE
-                                                                            : TLS_NONE;
+                                                                                 : TLS_NONE;
     if (role) address = strrchr(address, '/') + 1;
     if ((role && !h->tls) || !host_address_parse(address, &a, &size)) return -EINVAL;
     int error = conn_listen_socket(&a, size, h->ops->socket_flags, &fd);
@@ -629,7 +629,8 @@ void conn_step_all(struct host *h, uint64_t now)
 uint64_t conn_deadline(struct host *h)
 {
     uint64_t deadline = UINT64_MAX;
-    if (!list_empty(&h->closing)) deadline = LIST_OF(h->closing.next, struct conn, state_link)->deadline;
+    if (!list_empty(&h->closing))
+        deadline = LIST_OF(h->closing.next, struct conn, state_link)->deadline;
     if (!list_empty(&h->handshaking) &&
         LIST_OF(h->handshaking.next, struct conn, state_link)->deadline < deadline)
         deadline = LIST_OF(h->handshaking.next, struct conn, state_link)->deadline;
@@ -645,7 +646,9 @@ void conn_drop_all(struct host *h)
 {
     while (!list_empty(&h->listeners))
         conn_unlisten(&h->io, LIST_OF(h->listeners.next, struct io_listener, link));
-    while (!list_empty(&h->closing)) conn_kill(h, LIST_OF(h->closing.next, struct conn, state_link));
-    while (!list_empty(&h->handshaking)) conn_kill(h, LIST_OF(h->handshaking.next, struct conn, state_link));
+    while (!list_empty(&h->closing))
+        conn_kill(h, LIST_OF(h->closing.next, struct conn, state_link));
+    while (!list_empty(&h->handshaking))
+        conn_kill(h, LIST_OF(h->handshaking.next, struct conn, state_link));
     while (!list_empty(&h->conns)) conn_kill(h, LIST_OF(h->conns.next, struct conn, state_link));
 }

@@ -14,7 +14,7 @@
 
 #define SECOND_NS     1000000000ull
 #define SLOW_NS       (SECOND_NS / 2)
-#define CACHE_NS       (5 * SECOND_NS)  /* the answer of a slow lookup */
+#define CACHE_NS      (5 * SECOND_NS)  /* the answer of a slow lookup */
 #define WARN_EVERY_NS (60 * SECOND_NS) /* for one address */
 
 struct dns_entry {
@@ -170,5 +170,6 @@ bool dns_resolve(struct host *h, struct conn *c, const char *address)
 
 void dns_free(struct host *h)
 {
-    for (struct list *l; (l = list_pop(&h->dns_entries));) mem_free(LIST_OF(l, struct dns_entry, link));
+    for (struct list *l; (l = list_pop(&h->dns_entries));)
+        mem_free(LIST_OF(l, struct dns_entry, link));
 }

@@ -241,7 +241,8 @@ static void host_epoll_send(struct host *h, struct conn *c)
 static void host_epoll_cancel(struct host *h, struct conn *c)
 {
     (void)h;
-    ASSERT(c->ops_in_flight == 0); /* here nothing is ever under way: closing the descriptor is all */
+    ASSERT(c->ops_in_flight ==
+           0); /* here nothing is ever under way: closing the descriptor is all */
 }
 
 const struct poller_ops epoll_ops = {

@@ -346,7 +346,8 @@ static bool files_aligned(const void *data, size_t size, uint64_t offset)
     return (((uintptr_t)data | size | offset) & (IO_BLOCK - 1)) == 0;
 }
 
-int64_t files_read_blocking(struct io *io, struct io_file *f, void *data, size_t size, uint64_t offset)
+int64_t files_read_blocking(struct io *io, struct io_file *f, void *data, size_t size,
+                            uint64_t offset)
 {
     (void)io;
     if (!f->direct || files_aligned(data, size, offset))
@@ -412,7 +413,7 @@ static int files_write_unaligned(struct io_file *f, const void *data, size_t siz
 }
 
 int files_write_blocking(struct io *io, struct io_file *f, const void *data, size_t size,
-                    uint64_t offset)
+                         uint64_t offset)
 {
     if (fault_write_fails(&host_of(io)->fault)) return -EIO;
     if (!f->direct || files_aligned(data, size, offset))
@@ -453,7 +454,9 @@ void files_step(struct host *h, uint64_t now)
 
 uint64_t files_deadline(struct host *h)
 {
-    return list_empty(&h->delayed_writes) ? UINT64_MAX : LIST_OF(h->delayed_writes.next, struct delayed_write, link)->due;
+    return list_empty(&h->delayed_writes)
+               ? UINT64_MAX
+               : LIST_OF(h->delayed_writes.next, struct delayed_write, link)->due;
 }
 
 void files_write(struct io *io, struct io_file *f, struct io_write *w)
@@ -537,7 +540,8 @@ int64_t files_disk_free_bytes(struct io *io)
     if (h->dir_fd < 0) return -EINVAL;
     if (fstatvfs(h->dir_fd, &st) != 0) return -errno;
     uint64_t free_bytes = (uint64_t)st.f_bavail * st.f_frsize;
-    return (int64_t)(free_bytes < h->fault.disk_free_bytes_max ? free_bytes : h->fault.disk_free_bytes_max);
+    return (int64_t)(free_bytes < h->fault.disk_free_bytes_max ? free_bytes
+                                                               : h->fault.disk_free_bytes_max);
 }
 
 void files_stop(struct host *h)

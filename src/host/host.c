@@ -170,14 +170,16 @@ static int host_start_poller(struct host *h, enum host_backend backend, char *er
     h->ops = &epoll_ops;
     int failed = h->ops->start(h, reason, sizeof reason);
     if (failed)
-        (void)snprintf(error, error_size, "epoll cannot be used: %s: %s", reason, strerror(-failed));
+        (void)snprintf(error, error_size, "epoll cannot be used: %s: %s", reason,
+                       strerror(-failed));
     return failed;
 }
 
 static void host_init_lists(struct host *h)
 {
-    struct list *all[] = {&h->conns,     &h->closing,        &h->dead, &h->dirty, &h->ready,
-                          &h->listeners, &h->dead_listeners, &h->delayed_writes, &h->files, &h->handshaking};
+    struct list *all[] = {&h->conns, &h->closing,    &h->dead,           &h->dirty,
+                          &h->ready, &h->listeners,  &h->dead_listeners, &h->delayed_writes,
+                          &h->files, &h->handshaking};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) list_init(all[i]);
 }
 
@@ -299,7 +301,9 @@ void host_run(struct host *h)
         conn_step_all(h, now);
         files_step(h, now);
 
-        deadline = h->io.client.end_iteration ? h->io.client.end_iteration(h->io.client.ctx, host_now()) : UINT64_MAX;
+        deadline = h->io.client.end_iteration
+                       ? h->io.client.end_iteration(h->io.client.ctx, host_now())
+                       : UINT64_MAX;
         h->stats.iterations++;
         conn_flush_all(h);
         conn_reap(h);

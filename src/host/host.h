@@ -64,23 +64,23 @@ struct host_tls {
     const char *ca_file, *crl_file;                 /* by which others' are judged; may be NULL */
     enum host_certs client_certs;                   /* must clients show one? */
     bool certs_name_users;                          /* its common name becomes io_conn.certified */
-    bool prefer_client_ciphers;                            /* the cipher */
+    bool prefer_client_ciphers;                     /* the cipher */
     bool cluster; /* whoever is dialled is a node, and speaks TLS */
 };
 /* Reads the files, for connections from now on; *ends_s: when the certificate does, since 1970.
  * False: a line is in `error`, and all is as it was. */
-bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s, char *error,
-              size_t error_size);
+bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s,
+                        char *error, size_t error_size);
 
 /* The port a listener got, for one that asked for port 0. */
 uint16_t host_listener_port(const struct io_listener *l);
 
 /* Counters for INFO and bench; read by the thread that runs the host. */
 struct host_stats {
-    uint64_t iterations;  /* calls of client.turn */
-    uint64_t waits;  /* visits to the kernel to wait; each at least one system call */
-    uint64_t reads;  /* arrivals of bytes */
-    uint64_t writes; /* sends started */
+    uint64_t iterations; /* calls of client.turn */
+    uint64_t waits;      /* visits to the kernel to wait; each at least one system call */
+    uint64_t reads;      /* arrivals of bytes */
+    uint64_t writes;     /* sends started */
     uint64_t accepts;
     uint64_t
         accept_pauses; /* times accepting was put off for 100 ms: no descriptors or memory left */

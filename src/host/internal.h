@@ -64,10 +64,10 @@ enum conn_state {
 struct conn {
     struct io_conn io; /* first: the client's pointer is ours */
     int fd;
-    int error;     /* to be reported by the next step */
-    uint8_t state; /* enum conn_state */
-    uint8_t ops_in_flight;   /* operations of the poller under way (H1) */
-    bool eof : 1;  /* the other side will send no more */
+    int error;             /* to be reported by the next step */
+    uint8_t state;         /* enum conn_state */
+    uint8_t ops_in_flight; /* operations of the poller under way (H1) */
+    bool eof : 1;          /* the other side will send no more */
     bool paused : 1;
     bool resumed : 1;           /* offer held bytes again in the next step */
     bool drained : 1;           /* tell the client in the next step */
@@ -76,19 +76,19 @@ struct conn {
     bool recv_stopping : 1;     /* uring: and it is being cancelled */
     bool readable : 1;          /* epoll: there may be something to read */
     bool hung_up : 1;           /* epoll: read on until the end of stream */
-    bool on_pool_thread : 1;              /* to a thread: for its host's name (dns.c), or a handshake */
-    bool unannounced : 1;            /* its handler knows nothing of it yet */
-    struct tls_conn *tls;      /* NULL: it speaks no TLS */
+    bool on_pool_thread : 1;    /* to a thread: for its host's name (dns.c), or a handshake */
+    bool unannounced : 1;       /* its handler knows nothing of it yet */
+    struct tls_conn *tls;       /* NULL: it speaks no TLS */
     union host_address address; /* to connect to */
     struct list dirty;          /* in host.dirty: flush it at the end of the turn */
     struct list ready;          /* in host.ready: conn_step it in the next turn */
-    struct list state_link;           /* in host.conns, .closing or .dead */
+    struct list state_link;     /* in host.conns, .closing or .dead */
     struct buf in;              /* received, not consumed; in_at bytes of it are consumed */
     size_t in_at;
     struct buf sending; /* being sent; `sent` bytes of it are */
     size_t sent;
     uint64_t last_input_iteration; /* the turn in which bytes last arrived */
-    uint64_t deadline;   /* in host.closing */
+    uint64_t deadline;             /* in host.closing */
 };
 
 struct io_listener {
@@ -153,15 +153,16 @@ struct poller_ops {
 
 extern const struct poller_ops uring_ops, epoll_ops;
 
-struct host_loop_stats {                     /* loop_stats.c; times in ns */
-    uint64_t began_at;                     /* the present one */
-    uint64_t cpu_at, cpu_ns, busy_since_cpu_ns; /* the thread's processor time, when it was last read, and
-                                           what turns took since, by the clock */
+struct host_loop_stats {                        /* loop_stats.c; times in ns */
+    uint64_t began_at;                          /* the present one */
+    uint64_t cpu_at, cpu_ns, busy_since_cpu_ns; /* the thread's processor time, when it was last
+                                           read, and what turns took since, by the clock */
     const char *activity, *longest_activity;    /* what it does now, and did longest in this turn */
     uint32_t activity_group, longest_group;
-    uint64_t activity_began_at, longest_activity_ns;         /* by the coarse clock */
-    struct io_loop_stats total;                  /* without `lately` */
-    struct io_iteration minute, previous_minute; /* the longest of each; the minute began at minute_at */
+    uint64_t activity_began_at, longest_activity_ns; /* by the coarse clock */
+    struct io_loop_stats total;                      /* without `lately` */
+    struct io_iteration minute,
+        previous_minute; /* the longest of each; the minute began at minute_at */
     uint64_t minute_at, warned_at;
     unsigned suppressed_warnings; /* log lines since warned_at */
 };
@@ -182,16 +183,16 @@ struct host {
     struct list delayed_writes; /* file operations whose report is due later (struct files_held) */
     struct buf spare[HOST_SPARES];
     unsigned spares;
-    uint64_t conns_max;      /* beyond it those go that their handlers do not count */
-    struct pool *pool;       /* io_work */
-    struct pool *batch_pool; /* ... that is `batch` */
-    struct pool *client_pool; /* ... that is `asked` */
-    struct pool *dns_pool;  /* dns.c */
-    struct list dns_entries;       /* dns.c: those dialled recently */
-    struct pool *file_pool;  /* file_pool.c: never behind slow work */
-    enum host_writes writes; /* AUTO: by threads for a while after computed_at */
-    uint64_t batch_started_at;    /* when work that is `batch` was last given out; 0: never */
-    struct tls_context *tls; /* from here on: tls_conn.c */
+    uint64_t conns_max;        /* beyond it those go that their handlers do not count */
+    struct pool *pool;         /* io_work */
+    struct pool *batch_pool;   /* ... that is `batch` */
+    struct pool *client_pool;  /* ... that is `asked` */
+    struct pool *dns_pool;     /* dns.c */
+    struct list dns_entries;   /* dns.c: those dialled recently */
+    struct pool *file_pool;    /* file_pool.c: never behind slow work */
+    enum host_writes writes;   /* AUTO: by threads for a while after computed_at */
+    uint64_t batch_started_at; /* when work that is `batch` was last given out; 0: never */
+    struct tls_context *tls;   /* from here on: tls_conn.c */
     enum tls_role connect_role;
     struct pool *tls_pool;
     struct list handshaking; /* by their deadlines */
@@ -275,7 +276,8 @@ void conn_dirty(struct io *io, struct io_conn *c);
 
 void tls_conn_begin(struct host *h, struct conn *c, enum tls_role role);
 void tls_conn_received(struct conn *c, struct bytes in);
-void tls_conn_encrypt(struct conn *c); /* fills `sending`, if that is empty; counts io.sending anew */
+void tls_conn_encrypt(
+    struct conn *c); /* fills `sending`, if that is empty; counts io.sending anew */
 void tls_conn_step_all(struct host *h, uint64_t now);
 void tls_conn_free(struct tls_conn *s); /* may be NULL */
 
@@ -313,9 +315,10 @@ void files_close(struct io *io, struct io_file *f);
 uint64_t files_size(struct io *io, struct io_file *f);
 void files_write(struct io *io, struct io_file *f, struct io_write *w);
 void files_read(struct io *io, struct io_file *f, struct io_read *r);
-int64_t files_read_blocking(struct io *io, struct io_file *f, void *data, size_t size, uint64_t offset);
+int64_t files_read_blocking(struct io *io, struct io_file *f, void *data, size_t size,
+                            uint64_t offset);
 int files_write_blocking(struct io *io, struct io_file *f, const void *data, size_t size,
-                    uint64_t offset);
+                         uint64_t offset);
 int files_rename(struct io *io, const char *from, const char *to);
 int files_remove(struct io *io, const char *name);
 int files_list(struct io *io, const char *prefix, void (*each)(void *ctx, const char *name),

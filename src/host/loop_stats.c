@@ -12,11 +12,11 @@
 #include <stdio.h>
 #include <time.h>
 
-#define CPU_SAMPLE_INTERVAL_NS  (100 * 1000000ull)
-#define RECENT_NS     (60 * 1000000000ull)
-#define WARN_MIN_NS  (50 * 1000000ull)
-#define WARN_INTERVAL_NS (1000 * 1000000ull)
-#define RECORD_MIN_NS (IO_STALL_NS / 2)
+#define CPU_SAMPLE_INTERVAL_NS (100 * 1000000ull)
+#define RECENT_NS              (60 * 1000000000ull)
+#define WARN_MIN_NS            (50 * 1000000ull)
+#define WARN_INTERVAL_NS       (1000 * 1000000ull)
+#define RECORD_MIN_NS          (IO_STALL_NS / 2)
 
 static uint64_t clock_ns(clockid_t clock)
 {
@@ -71,12 +71,14 @@ static void warn(struct host *h, const struct io_iteration *iteration)
         t->suppressed_warnings++;
         return;
     }
-    if (iteration->group != UINT32_MAX) (void)snprintf(group, sizeof group, ", group %u", iteration->group);
+    if (iteration->group != UINT32_MAX)
+        (void)snprintf(group, sizeof group, ", group %u", iteration->group);
     if (t->suppressed_warnings)
-        (void)snprintf(more, sizeof more, "; %u more since the last such line", t->suppressed_warnings);
-    host_log(h, LOG_LEVEL_WARN,
-             "a turn took %" PRIu64 " ms, %" PRIu64 " ms of the processor: %s%s%s",
-             iteration->ns / 1000000, iteration->cpu_ns / 1000000, iteration->activity, group, more);
+        (void)snprintf(more, sizeof more, "; %u more since the last such line",
+                       t->suppressed_warnings);
+    host_log(
+        h, LOG_LEVEL_WARN, "a turn took %" PRIu64 " ms, %" PRIu64 " ms of the processor: %s%s%s",
+        iteration->ns / 1000000, iteration->cpu_ns / 1000000, iteration->activity, group, more);
     t->warned_at = iteration->ended_at;
     t->suppressed_warnings = 0;
 }
@@ -87,8 +89,9 @@ static void iteration_record(struct host *h, const struct io_iteration *iteratio
     if (iteration->ns >= IO_STALL_NS) t->total.stall_count++;
     if (iteration->ns > t->total.longest.ns) t->total.longest = *iteration;
     if (iteration->ended_at - t->minute_at > RECENT_NS) {
-        t->previous_minute =
-            iteration->ended_at - t->minute_at > 2 * RECENT_NS ? (struct io_iteration){0} : t->minute;
+        t->previous_minute = iteration->ended_at - t->minute_at > 2 * RECENT_NS
+                                 ? (struct io_iteration){0}
+                                 : t->minute;
         t->minute = (struct io_iteration){0};
         t->minute_at = iteration->ended_at;
     }
@@ -109,11 +112,12 @@ void loop_stats_end(struct host *h, uint64_t now)
     cpu_sample(t, now);
     uint64_t used = t->cpu_ns - before;
     used = used > others ? used - others : 0;
-    iteration_record(h, &(struct io_iteration){.ns = took,
-                                   .cpu_ns = used < took ? used : took,
-                                   .ended_at = now,
-                                   .activity = t->longest_activity ? t->longest_activity : "the host",
-                                   .group = t->longest_activity ? t->longest_group : UINT32_MAX});
+    iteration_record(h, &(struct io_iteration){
+                            .ns = took,
+                            .cpu_ns = used < took ? used : took,
+                            .ended_at = now,
+                            .activity = t->longest_activity ? t->longest_activity : "the host",
+                            .group = t->longest_activity ? t->longest_group : UINT32_MAX});
 }
 
 void loop_stats_get(struct io *io, struct io_loop_stats *out)

@@ -161,15 +161,17 @@ void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, method_create);
     BIO *b = BIO_new(method);
-    *t = (struct tls){SSL_new(x->ctx), .role = (uint8_t)role, .certs_name_users = x->certs_name_users};
+    *t = (struct tls){SSL_new(x->ctx), .role = (uint8_t)role,
+                      .certs_name_users = x->certs_name_users};
     ASSERT(b && t->ssl);
     BIO_set_data(b, t);
     BIO_set_init(b, 1);
     BIO_set_retry_read(b); /* there is no other reason for it to fail */
     SSL_set_bio(t->ssl, b, b);
-    SSL_set_verify(
-        t->ssl, role == TLS_ACCEPT_CLIENT ? x->verify : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
-        NULL);
+    SSL_set_verify(t->ssl,
+                   role == TLS_ACCEPT_CLIENT ? x->verify
+                                             : SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+                   NULL);
     if (role == TLS_ACCEPT_NODE) SSL_set_purpose(t->ssl, X509_PURPOSE_SSL_SERVER);
     role == TLS_CONNECT_NODE ? SSL_set_connect_state(t->ssl) : SSL_set_accept_state(t->ssl);
 }

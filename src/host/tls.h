@@ -8,7 +8,7 @@
 enum tls_role {
     TLS_NONE,
     TLS_ACCEPT_CLIENT, /* clients */
-    TLS_ACCEPT_NODE, /* nodes: both sides show a server's certificate of the authority */
+    TLS_ACCEPT_NODE,   /* nodes: both sides show a server's certificate of the authority */
     TLS_CONNECT_NODE,  /* ... and the other end of that */
 };
 
@@ -16,16 +16,17 @@ struct tls_context;
 
 /* Reads the files. NULL: a line in `error` says what is wrong with which. */
 struct tls_context *tls_context_new(const struct host_tls *options, char *error, size_t error_size);
-void tls_context_free(struct tls_context *x);            /* may be NULL; its sessions live on */
+void tls_context_free(struct tls_context *x);              /* may be NULL; its sessions live on */
 int64_t tls_context_expiry_s(const struct tls_context *x); /* of its certificate, since 1970 */
 
 /* Of one thread at a time; it may not be moved. */
 struct tls {
     struct ssl_st *ssl;
-    struct bytes in; /* what has come: set by the caller, and used up from the front */
-    struct buf out;  /* what is to be sent: taken away by the caller */
+    struct bytes in;   /* what has come: set by the caller, and used up from the front */
+    struct buf out;    /* what is to be sent: taken away by the caller */
     const char *error; /* it has failed */
-    char cert_user[129];  /* of the other side's certificate, if that is to name a user; else empty */
+    char
+        cert_user[129]; /* of the other side's certificate, if that is to name a user; else empty */
     uint8_t role;
     bool certs_name_users;
 };

@@ -5,14 +5,14 @@
 
 #include <errno.h>
 
-#define HANDSHAKE_TIMEOUT_NS   (10 * 1000000000ull)
-#define HANDSHAKES_MAX 4096u /* at once: then the oldest goes */
+#define HANDSHAKE_TIMEOUT_NS (10 * 1000000000ull)
+#define HANDSHAKES_MAX       4096u /* at once: then the oldest goes */
 /* Memory that unauthenticated peers can make handshakes hold, beyond the fixed cost of a session.
  * An ordinary handshake stays within its own allowance, so large ones cannot lock it out. */
 #define HANDSHAKE_OWN_BYTES    (8u << 10)   /* allowance of each handshake */
 #define HANDSHAKE_SHARED_BYTES (32u << 20)  /* all excesses over that allowance together */
 #define HANDSHAKE_BYTES_MAX    (64u << 10)  /* received by one handshake that is still unfinished */
-#define ENCRYPT_CHUNK_BYTES             (128u << 10) /* are encrypted at a time */
+#define ENCRYPT_CHUNK_BYTES    (128u << 10) /* are encrypted at a time */
 #define WARN_EVERY_NS          1000000000ull
 
 enum tls_conn_state { TLS_CONN_HANDSHAKING, TLS_CONN_OPEN, TLS_CONN_FAILED };
@@ -24,16 +24,16 @@ struct tls_conn {
     struct tls tls; /* these three are the thread's while it is lent */
     struct buf step_input;
     enum tls_result result;
-    struct buf queued_input;  /* during the handshake, and not given yet */
-    struct buf plain; /* taken from io.out; sealed up to plain_at */
+    struct buf queued_input; /* during the handshake, and not given yet */
+    struct buf plain;        /* taken from io.out; sealed up to plain_at */
     size_t plain_at;
     size_t received; /* bytes, during the handshake */
     size_t reserved; /* bytes, see tls_handshake_reserved; as of the last step */
     size_t shared;   /* this handshake's part of host.handshake_shared_bytes */
 };
 
-bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s, char *error,
-              size_t error_size)
+bool host_configure_tls(struct host *h, const struct host_tls *options, int64_t *expiry_s,
+                        char *error, size_t error_size)
 {
     struct tls_context *x = tls_context_new(options, error, error_size);
     if (!x) return false;
@@ -66,7 +66,8 @@ static void fail(struct host *h, struct conn *c, const char *reason)
         h->tls_warn_at = now + WARN_EVERY_NS;
         host_log(h, LOG_LEVEL_WARN, "TLS with %s failed: %s", c->io.peer, reason);
     }
-    if (c->tls->state == TLS_CONN_HANDSHAKING && !c->on_pool_thread) { /* the socket may linger for seconds */
+    if (c->tls->state == TLS_CONN_HANDSHAKING &&
+        !c->on_pool_thread) { /* the socket may linger for seconds */
         tls_abandon(&c->tls->tls);
         handshake_release(c->tls);
     }
@@ -221,7 +222,8 @@ static void encrypt_chunk(struct conn *c)
     struct tls_conn *s = c->tls;
     struct host *h = host_of(c->io.io);
     if (!s->plain.size) swap(&s->plain, &c->io.out);
-    size_t left = s->plain.size - s->plain_at, size = left < ENCRYPT_CHUNK_BYTES ? left : ENCRYPT_CHUNK_BYTES;
+    size_t left = s->plain.size - s->plain_at,
+           size = left < ENCRYPT_CHUNK_BYTES ? left : ENCRYPT_CHUNK_BYTES;
     if (size && !s->tls.out.capacity) s->tls.out = conn_buf_take(h);
     if (size && !tls_write(&s->tls, bytes_of(s->plain.data + s->plain_at, size)))
         conn_broken(c, -EPROTO);
@@ -239,6 +241,6 @@ void tls_conn_encrypt(struct conn *c)
         if (s->state == TLS_CONN_OPEN) encrypt_chunk(c);
         swap(&c->sending, &s->tls.out);
     }
-    c->io.sending =
-        c->sending.size - c->sent + s->plain.size - s->plain_at + (c->on_pool_thread ? 0 : s->tls.out.size);
+    c->io.sending = c->sending.size - c->sent + s->plain.size - s->plain_at +
+                    (c->on_pool_thread ? 0 : s->tls.out.size);
 }

@@ -46,7 +46,7 @@ struct poller {
     struct io_uring_buf_ring *buffers;
     uint8_t *memory;
     unsigned buffers_provided; /* of the buffers, so many go round */
-    bool starved;  /* they were too few in this wait */
+    bool starved;              /* they were too few in this wait */
     bool multishot, enabled, wake_armed;
     bool has_events; /* this wait brought something the loop has to look at */
     size_t ops_in_flight;
@@ -118,7 +118,8 @@ static void uring_give_buffer(struct poller *p, unsigned id)
  * cache; the others are not even in memory. */
 static void uring_provide_buffers(struct poller *p, unsigned count)
 {
-    while (p->buffers_provided < count && p->buffers_provided < URING_BUFFERS) uring_give_buffer(p, p->buffers_provided++);
+    while (p->buffers_provided < count && p->buffers_provided < URING_BUFFERS)
+        uring_give_buffer(p, p->buffers_provided++);
     p->starved = false;
 }
 

@@ -4,7 +4,12 @@
 
 #include <math.h>
 
-enum { BITS = 14, REGISTERS = 1 << BITS, RANK_MAX = 64 - BITS + 1, SLOTS = AGGREGATE_EXACT_MAX * 2 };
+enum {
+    BITS = 14,
+    REGISTERS = 1 << BITS,
+    RANK_MAX = 64 - BITS + 1,
+    SLOTS = AGGREGATE_EXACT_MAX * 2
+};
 
 struct distinct {
     uint64_t values;

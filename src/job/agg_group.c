@@ -122,8 +122,8 @@ const struct agg_kind agg_group = {.partitioned = true,
 
 enum { LEFT = 1, RIGHT = 2 };
 
-struct join_entry {      /* a key that has the value */
-    uint32_t next; /* + 1; 0: the last */
+struct join_entry { /* a key that has the value */
+    uint32_t next;  /* + 1; 0: the last */
     uint32_t key;
     uint8_t side;
 };
@@ -239,8 +239,8 @@ static void join_finish(struct aggregate *a)
 static size_t join_memory(const struct aggregate *a)
 {
     const struct join *j = a->state;
-    return key_table_memory(&j->value) + key_table_memory(&j->key) + j->first_capacity * sizeof *j->first +
-           j->entry_capacity * sizeof *j->entry;
+    return key_table_memory(&j->value) + key_table_memory(&j->key) +
+           j->first_capacity * sizeof *j->first + j->entry_capacity * sizeof *j->entry;
 }
 
 const struct agg_kind agg_join = {.partitioned = true,

@@ -28,7 +28,8 @@ static struct bytes excerpt_of(const struct stored_row *k)
     return bytes_of(k->bytes + k->key + k->name, k->excerpt);
 }
 
-static struct stored_row stored_row_new(double v, struct bytes key, struct bytes name, struct bytes excerpt)
+static struct stored_row stored_row_new(double v, struct bytes key, struct bytes name,
+                                        struct bytes excerpt)
 {
     struct stored_row k = {.v = v, .key = (uint32_t)key.size, .name = (uint32_t)name.size};
     if (excerpt.size > AGGREGATE_EXCERPT_MAX) excerpt.size = AGGREGATE_EXCERPT_MAX;
@@ -190,7 +191,8 @@ static void grep_value(struct aggregate *a, const struct record *r, const struct
     const uint8_t *at = text.size ? memmem(text.data, text.size, find.data, find.size) : NULL;
     if (!at) return;
     /* What is shown begins at what was found if all does not fit. */
-    if (text.size > AGGREGATE_EXCERPT_MAX) text = bytes_of(at, (size_t)(text.data + text.size - at));
+    if (text.size > AGGREGATE_EXCERPT_MAX)
+        text = bytes_of(at, (size_t)(text.data + text.size - at));
     append(a->state, stored_row_new(0, r->key, member ? (struct bytes){0} : item->name, text));
 }
 

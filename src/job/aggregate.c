@@ -32,7 +32,8 @@ struct aggregate *aggregate_new(const struct job_spec *spec, size_t memory_max)
     (void)buf_reserve(&a->query_bytes, size);
     for (size_t i = 0; i < 4; i++) {
         buf_append_bytes(&a->query_bytes, *keep[i]);
-        *keep[i] = bytes_of(a->query_bytes.data + a->query_bytes.size - keep[i]->size, keep[i]->size);
+        *keep[i] =
+            bytes_of(a->query_bytes.data + a->query_bytes.size - keep[i]->size, keep[i]->size);
     }
     a->state = mem_zalloc(a->kind->state_size);
     return a;
@@ -82,7 +83,8 @@ static bool number_of(const struct record *r, const struct record_item *item, st
     return true;
 }
 
-bool agg_item_selected(const struct aggregate *a, const struct record *r, const struct record_item *item)
+bool agg_item_selected(const struct aggregate *a, const struct record *r,
+                       const struct record_item *item)
 {
     if (!a->query.field.size) return true;
     return (r->type == RECORD_HASH || r->type == RECORD_ZSET) &&

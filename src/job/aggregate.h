@@ -29,8 +29,8 @@
 #include "job/records.h"
 #include "job/spec.h"
 
-#define AGGREGATE_EXACT_MAX     65536
-#define AGGREGATE_CELLS_MAX 3
+#define AGGREGATE_EXACT_MAX   65536
+#define AGGREGATE_CELLS_MAX   3
 #define AGGREGATE_EXCERPT_MAX 256 /* bytes of a value that GREP found */
 
 struct aggregate;

@@ -8,7 +8,7 @@
 /* Numbers seen, and what COUNT .. AVG make of them. */
 struct numbers {
     uint64_t count;
-    __int128 integer_sum;        /* the sum of those that are whole */
+    __int128 integer_sum;           /* the sum of those that are whole */
     double float_sum, compensation; /* of the others; what rounding took from it (Neumaier 1974) */
     double min, max;
 };
@@ -77,7 +77,8 @@ struct aggregate {
  * kind's own if given. False: broken. */
 typedef void agg_number_fn(void *ctx, const struct number *v);
 bool agg_numbers_of(struct aggregate *a, const struct record *r, agg_number_fn *fn, void *ctx);
-bool agg_item_selected(const struct aggregate *a, const struct record *r, const struct record_item *item);
+bool agg_item_selected(const struct aggregate *a, const struct record *r,
+                       const struct record_item *item);
 /* A hash's field, or a zset's score as text: false if there is none. `text` holds 40 bytes. */
 bool agg_field(const struct record *r, struct bytes field, char *text, struct bytes *out);
 

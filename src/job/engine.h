@@ -19,7 +19,7 @@ struct task_engine_options {
     const struct job_spec *spec; /* borrowed until task_engine_free */
     struct worker_task task;
     struct fork_server *fork_server; /* of workers for users' Lua; NULL: in this process */
-    const char *dir;         /* for the spill file; NULL: there is none */
+    const char *dir;                 /* for the spill file; NULL: there is none */
     task_out *out;
     void *ctx;
 };

@@ -90,8 +90,7 @@ static int server_start(struct fork_server *n)
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair)) return errno;
     /* Above what the child will use, so that no dup2 covers it. */
     int child = fcntl(pair[1], F_DUPFD_CLOEXEC, 16), bad = child < 0 ? errno : 0;
-    if (!bad && setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout))
-        bad = errno;
+    if (!bad && setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout)) bad = errno;
     if (!bad) bad = spawn(n, child);
     (void)close(pair[1]);
     if (child >= 0) (void)close(child);
@@ -125,7 +124,8 @@ static pid_t request_spawn(struct fork_server *n, int socket_fd, int spill_fd)
     return got == sizeof pid ? pid : 0;
 }
 
-pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error, size_t error_size)
+pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error,
+                        size_t error_size)
 {
     pid_t pid = 0;
     int bad = 0;

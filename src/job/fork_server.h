@@ -20,7 +20,8 @@ void fork_server_free(struct fork_server *n); /* NULL is fine. Workers live on *
 /* A worker with these descriptors as WORKER_FD and WORKER_SPILL_FD (-1: none); both stay the
  * caller's. Any thread. Waits for it, a millisecond on the whole. Its pid, or -1: `error` says why.
  */
-pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error, size_t error_size);
+pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error,
+                        size_t error_size);
 
 /* The process, and then in each child the worker's. */
 int fork_server_main(void);

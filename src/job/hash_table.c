@@ -58,7 +58,8 @@ size_t key_table_memory(const struct key_table *t)
 static int by_key(const void *a, const void *b, void *table)
 {
     const struct key_table *t = table;
-    return bytes_compare(key_table_key(t, *(const uint32_t *)a), key_table_key(t, *(const uint32_t *)b));
+    return bytes_compare(key_table_key(t, *(const uint32_t *)a),
+                         key_table_key(t, *(const uint32_t *)b));
 }
 
 uint32_t *key_table_sorted(const struct key_table *t)

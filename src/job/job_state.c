@@ -7,8 +7,8 @@ void job_emit(struct job_step_ctx *t, struct job_effect fx)
     t->sink(t->ctx, &fx);
 }
 
-void job_init(struct job *j, const struct job_options *o, struct job_task *task, uint32_t task_capacity,
-              struct job_node *node, uint32_t node_capacity)
+void job_init(struct job *j, const struct job_options *o, struct job_task *task,
+              uint32_t task_capacity, struct job_node *node, uint32_t node_capacity)
 {
     *j = (struct job){.task = task,
                       .task_capacity = task_capacity,
@@ -198,7 +198,8 @@ static void begin(struct job_step_ctx *t)
         finish(t);
         return;
     }
-    if (MUTANT(MUTANT_JOB_NEW_DB_SNAPSHOT) && j->phase == JOB_MAP && j->snapshot) j->phase = JOB_SNAPSHOT;
+    if (MUTANT(MUTANT_JOB_NEW_DB_SNAPSHOT) && j->phase == JOB_MAP && j->snapshot)
+        j->phase = JOB_SNAPSHOT;
     if (j->phase == JOB_SUBMITTED) j->phase = j->needs_snapshot ? JOB_SNAPSHOT : JOB_MAP;
     j->dirty = true;
     job_emit(t, (struct job_effect){.type = JOB_FX_FENCE});

@@ -1,5 +1,6 @@
-/* One job, as its owner sees it: an event in, effects out (docs/internals/jobs.md). Pure: no clock, memory or
- * message of its own; whoever drives it carries the effects out and says what became of each.
+/* One job, as its owner sees it: an event in, effects out (docs/internals/jobs.md). Pure: no clock,
+ * memory or message of its own; whoever drives it carries the effects out and says what became of
+ * each.
  *
  *   SUBMITTED -> CUT -> MAP -> REDUCE -> COMMITTING -> DONE        any of them -> FAILED |
  * CANCELLED
@@ -28,19 +29,19 @@
 
 #include "base/bytes.h"
 
-#define JOB_TASKS_MAX      16384 /* map and reduce tasks together */
-#define JOB_NODES_MAX      1024
-#define JOB_HOLDERS_MAX    7
-#define JOB_RUNS_MAX       2     /* attempts of one task at once */
-#define JOB_RETRIES        4     /* an attempt that fails is followed by so many others */
-#define JOB_ATTEMPT_TIMEOUT_MS      30000 /* an attempt that says nothing for so long has failed */
-#define JOB_STRANDED_MS    30000 /* no node is up that has what a map reads: it never will */
-#define JOB_PUBLISH_TRIES  8     /* refusals for a passing reason */
-#define JOB_BACKOFF_MS       500   /* before a cut, write, publication or drop is tried again */
-#define JOB_ERROR_MAX      200
-#define JOB_SPECULATE_MULT 3    /* a task slower than so many medians ... */
-#define JOB_SPECULATE_PCT  75   /* ... while more than so many per cent are done */
-#define JOB_SPECULATE_MS   2000 /* and never one that is younger */
+#define JOB_TASKS_MAX          16384 /* map and reduce tasks together */
+#define JOB_NODES_MAX          1024
+#define JOB_HOLDERS_MAX        7
+#define JOB_RUNS_MAX           2     /* attempts of one task at once */
+#define JOB_RETRIES            4     /* an attempt that fails is followed by so many others */
+#define JOB_ATTEMPT_TIMEOUT_MS 30000 /* an attempt that says nothing for so long has failed */
+#define JOB_STRANDED_MS        30000 /* no node is up that has what a map reads: it never will */
+#define JOB_PUBLISH_TRIES      8     /* refusals for a passing reason */
+#define JOB_BACKOFF_MS         500   /* before a cut, write, publication or drop is tried again */
+#define JOB_ERROR_MAX          200
+#define JOB_SPECULATE_MULT     3    /* a task slower than so many medians ... */
+#define JOB_SPECULATE_PCT      75   /* ... while more than so many per cent are done */
+#define JOB_SPECULATE_MS       2000 /* and never one that is younger */
 
 enum job_phase {
     JOB_SUBMITTED,
@@ -117,22 +118,22 @@ struct job {
     uint8_t phase;
     bool needs_snapshot;
     bool begun;
-    bool finished;        /* nothing is asked of it any more */
-    bool dropped;     /* after the end: staging and snapshot are gone */
-    bool cancelling;  /* asked for while a publication was under way */
-    bool dirty;       /* the record is behind */
-    bool writing;     /* a record is on its way */
-    bool creating_snapshot;     /* a cut is being made */
-    bool publishing;  /* a publication is under way */
-    bool dropping;    /* staging is being dropped */
-    bool republish;   /* nobody knows what became of the publication under way */
-    int64_t retry_at_ms; /* something failed: nothing of the kind is tried before */
-    bool stranded;    /* a map waits for holders of its range, none of which is up: since */
+    bool finished;          /* nothing is asked of it any more */
+    bool dropped;           /* after the end: staging and snapshot are gone */
+    bool cancelling;        /* asked for while a publication was under way */
+    bool dirty;             /* the record is behind */
+    bool writing;           /* a record is on its way */
+    bool creating_snapshot; /* a cut is being made */
+    bool publishing;        /* a publication is under way */
+    bool dropping;          /* staging is being dropped */
+    bool republish;         /* nobody knows what became of the publication under way */
+    int64_t retry_at_ms;    /* something failed: nothing of the kind is tried before */
+    bool stranded;          /* a map waits for holders of its range, none of which is up: since */
     int64_t stranded_ms;
     uint8_t snapshot_failures, publish_failures;
-    uint8_t writing_phase;              /* of the record last asked to be written */
+    uint8_t writing_phase;            /* of the record last asked to be written */
     uint8_t written_phase;            /* of the last record known to be written */
-    uint64_t written_revision;                 /* its revision */
+    uint64_t written_revision;        /* its revision */
     uint32_t maps_done, reduces_done; /* in a written record */
     uint16_t error_size;
     char error[JOB_ERROR_MAX];
@@ -141,22 +142,22 @@ struct job {
 };
 
 enum job_event_type {
-    JOB_EV_BEGIN,       /* once: after job_init, or after a record was read into it */
-    JOB_EV_SNAPSHOT_CREATED,    /* snapshot; the caller has called job_set_maps before */
+    JOB_EV_BEGIN,            /* once: after job_init, or after a record was read into it */
+    JOB_EV_SNAPSHOT_CREATED, /* snapshot; the caller has called job_set_maps before */
     JOB_EV_SNAPSHOT_FAILED,  /* text */
-    JOB_EV_WRITTEN,     /* WRITE: the record of this revision is chosen */
-    JOB_EV_WRITE_UNKNOWN,  /* nobody knows */
-    JOB_EV_DEPOSED,     /* WRITE or PUBLISH met another's record, or the lease is lost */
-    JOB_EV_PROGRESS,    /* task, attempt, records, bytes */
-    JOB_EV_TASK_DONE,   /* task, attempt, records, bytes; its output is whole where it ran */
-    JOB_EV_TASK_FAILED, /* task, attempt, text */
-    JOB_EV_TASK_UNFIT,  /* task, attempt: its node lacks the snapshot or the range */
-    JOB_EV_INPUT_LOST,  /* task, attempt of a reduce; input, winner: whose output is gone */
-    JOB_EV_NODE_UP,     /* node, slots */
-    JOB_EV_NODE_LOST,   /* node: silent, or restarted: what ran there is gone, and so are outputs */
-    JOB_EV_PUBLISHED,   /* PUBLISH: the record is DONE */
-    JOB_EV_PUBLISH_UNKNOWN,   /* nobody knows */
-    JOB_EV_PUBLISH_FAILED, /* certainly not, text; may be tried again if `retry` */
+    JOB_EV_WRITTEN,          /* WRITE: the record of this revision is chosen */
+    JOB_EV_WRITE_UNKNOWN,    /* nobody knows */
+    JOB_EV_DEPOSED,          /* WRITE or PUBLISH met another's record, or the lease is lost */
+    JOB_EV_PROGRESS,         /* task, attempt, records, bytes */
+    JOB_EV_TASK_DONE,        /* task, attempt, records, bytes; its output is whole where it ran */
+    JOB_EV_TASK_FAILED,      /* task, attempt, text */
+    JOB_EV_TASK_UNFIT,       /* task, attempt: its node lacks the snapshot or the range */
+    JOB_EV_INPUT_LOST,       /* task, attempt of a reduce; input, winner: whose output is gone */
+    JOB_EV_NODE_UP,          /* node, slots */
+    JOB_EV_NODE_LOST, /* node: silent, or restarted: what ran there is gone, and so are outputs */
+    JOB_EV_PUBLISHED, /* PUBLISH: the record is DONE */
+    JOB_EV_PUBLISH_UNKNOWN, /* nobody knows */
+    JOB_EV_PUBLISH_FAILED,  /* certainly not, text; may be tried again if `retry` */
     JOB_EV_DROPPED,
     JOB_EV_DROP_FAILED,
     JOB_EV_CANCEL,
@@ -175,16 +176,16 @@ struct job_event {
 };
 
 enum job_effect_type {
-    JOB_FX_FENCE, /* tell every node: attempts of this job of a lower epoch are to die */
-    JOB_FX_SNAPSHOT,   /* take a snapshot, then job_set_maps and CUT_MADE */
-    JOB_FX_START, /* task, attempt, node */
-    JOB_FX_KILL,  /* task, attempt, node. No event is awaited */
+    JOB_FX_FENCE,    /* tell every node: attempts of this job of a lower epoch are to die */
+    JOB_FX_SNAPSHOT, /* take a snapshot, then job_set_maps and CUT_MADE */
+    JOB_FX_START,    /* task, attempt, node */
+    JOB_FX_KILL,     /* task, attempt, node. No event is awaited */
     JOB_FX_WRITE, /* encode the job now (job_record.h) and write it as (epoch, revision) on base */
     JOB_FX_PUBLISH, /* one transaction: if the record is of this epoch and revision, write the
                        winners' output and the record as it is encoded now (DONE, revision + 1). If
                        that record is there already: PUBLISHED */
     JOB_FX_DROP,    /* outputs, staging and the snapshot (but for one that the user gave) */
-    JOB_FX_FINISHED     /* the machine may go. The last effect */
+    JOB_FX_FINISHED /* the machine may go. The last effect */
 };
 
 struct job_effect {
@@ -205,8 +206,8 @@ struct job_options {
 
 /* A new job. `task` has room for all tasks that it may get, `node` for all nodes; the caller's, and
  * borrowed until JOB_FX_OVER. */
-void job_init(struct job *j, const struct job_options *o, struct job_task *task, uint32_t task_capacity,
-              struct job_node *node, uint32_t node_capacity);
+void job_init(struct job *j, const struct job_options *o, struct job_task *task,
+              uint32_t task_capacity, struct job_node *node, uint32_t node_capacity);
 
 /* Before CUT_MADE: `count` map tasks, without holders yet. False, and nothing changed, if there is
  * no room. Then job_hold for each. */

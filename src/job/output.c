@@ -11,7 +11,7 @@ struct job_output {
     struct job_output_options o;
     uint32_t refs, last; /* last: the partition that is being written */
     int fd;              /* -1: all is in memory */
-    uint64_t file_bytes;      /* bytes in the file; what follows is in `memory` */
+    uint64_t file_bytes; /* bytes in the file; what follows is in `memory` */
     struct buf memory;
     uint64_t *partition_start; /* [partitions + 1] */
 };
@@ -67,7 +67,8 @@ static bool to_file(struct job_output *o, char *error)
     if (o->fd < 0) o->fd = worker_spill_open(o->o.dir);
     if (o->fd < 0) return fail_errno(error, "kept in a file");
     for (size_t at = 0; at < o->memory.size;) {
-        ssize_t n = pwrite(o->fd, o->memory.data + at, o->memory.size - at, (off_t)(o->file_bytes + at));
+        ssize_t n =
+            pwrite(o->fd, o->memory.data + at, o->memory.size - at, (off_t)(o->file_bytes + at));
         if (n < 0 && errno == EINTR) continue;
         if (n == 0) errno = ENOSPC;
         if (n <= 0) return fail_errno(error, "written");

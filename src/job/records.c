@@ -11,7 +11,8 @@ const char *record_kind_name(unsigned type)
 static bool parse(struct reader r, struct record *out)
 {
     uint8_t type = reader_u8(&r);
-    *out = (struct record){.type = type & (CONTINUATION - 1), .continuation = type & CONTINUATION, .count = 1};
+    *out = (struct record){
+        .type = type & (CONTINUATION - 1), .continuation = type & CONTINUATION, .count = 1};
     out->key = reader_blob(&r);
     if (out->type != RECORD_STRING) out->count = reader_u32(&r);
     out->rest = bytes_of(r.at, reader_remaining(&r));

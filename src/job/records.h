@@ -24,7 +24,7 @@ enum record_type { RECORD_STRING, RECORD_HASH, RECORD_LIST, RECORD_SET, RECORD_Z
 
 struct record {
     uint8_t type;
-    bool continuation;      /* the same key as the one before */
+    bool continuation; /* the same key as the one before */
     uint32_t count;    /* of items; 1 for a string */
     struct bytes key;  /* borrowed from the stream, as all below */
     struct bytes rest; /* a string's value; else the items */

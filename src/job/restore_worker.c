@@ -92,8 +92,8 @@ static bool receive_all(int fd, uint8_t *to, size_t size)
 }
 
 /* Frames are as worker.h has them. */
-static enum restore_worker_result exchange(struct restore_worker *u, struct bytes payload, int64_t now_ms,
-                              struct buf *out)
+static enum restore_worker_result exchange(struct restore_worker *u, struct bytes payload,
+                                           int64_t now_ms, struct buf *out)
 {
     struct buf head = {0};
     uint8_t reply[5];
@@ -115,8 +115,8 @@ static enum restore_worker_result exchange(struct restore_worker *u, struct byte
 }
 
 /* One that ends over its first payload does so over this one; an older one may have been ended. */
-static enum restore_worker_result parse_in_process(struct restore_worker *u, struct bytes payload, int64_t now_ms,
-                                  struct buf *out)
+static enum restore_worker_result parse_in_process(struct restore_worker *u, struct bytes payload,
+                                                   int64_t now_ms, struct buf *out)
 {
     for (;;) {
         if (!process_start(u)) return RESTORE_WORKER_E_PROCESS;
@@ -128,12 +128,14 @@ static enum restore_worker_result parse_in_process(struct restore_worker *u, str
     }
 }
 
-enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload, int64_t now_ms, struct buf *out)
+enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload,
+                                                int64_t now_ms, struct buf *out)
 {
     char error[RDB_ERROR_MAX];
     if (!u->fork_server)
-        return rdb_payload_commands(payload, now_ms, RESTORE_WORKER_OUTPUT_MAX, out, error) ? RESTORE_WORKER_OK
-                                                                             : RESTORE_WORKER_E_FORMAT;
+        return rdb_payload_commands(payload, now_ms, RESTORE_WORKER_OUTPUT_MAX, out, error)
+                   ? RESTORE_WORKER_OK
+                   : RESTORE_WORKER_E_FORMAT;
     pthread_mutex_lock(&u->mutex);
     enum restore_worker_result result = parse_in_process(u, payload, now_ms, out);
     pthread_mutex_unlock(&u->mutex);

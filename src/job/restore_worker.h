@@ -18,6 +18,7 @@ void restore_worker_free(struct restore_worker *u); /* NULL is fine */
 enum restore_worker_result { RESTORE_WORKER_OK, RESTORE_WORKER_E_FORMAT, RESTORE_WORKER_E_PROCESS };
 /* Appends the commands that make the value (rdb_payload_commands) of a payload whose sum is right.
  * Waits for them. Any thread. */
-enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload, int64_t now_ms, struct buf *out);
+enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload,
+                                                int64_t now_ms, struct buf *out);
 
 #endif

@@ -27,7 +27,8 @@ static size_t put(char *to, size_t at, size_t capacity, struct bytes s, bool quo
 }
 
 /* "`what` 'word', `expected`": the word that is meant, as far as it is short. Always false. */
-static bool parse_error(struct parse *p, const char *problem, const struct bytes *arg, const char *expected)
+static bool parse_error(struct parse *p, const char *problem, const struct bytes *arg,
+                        const char *expected)
 {
     char *to = p->error->text;
     size_t capacity = sizeof p->error->text, n = put(to, 0, capacity, bytes_str(problem), false);
@@ -78,7 +79,8 @@ static bool number(struct parse *p, const char *of, int64_t lo, int64_t hi, uint
         if (shift) t.size--;
     }
     if (!bytes_to_i64(t, &v)) return parse_error(p, "not a whole number:", &shown, of);
-    if (v > hi >> shift || v < 0 || v << shift < lo) return parse_error(p, "out of range:", &shown, of);
+    if (v > hi >> shift || v < 0 || v << shift < lo)
+        return parse_error(p, "out of range:", &shown, of);
     *out = (uint64_t)v << shift;
     return true;
 }
@@ -88,7 +90,8 @@ static bool source(struct parse *p, struct bytes *out)
     if (!text(p, "LUA", JOB_SOURCE_MAX, out)) return false;
     if (out->size && out->data[0] == 27)
         return parse_error(p, "LUA was given bytecode", NULL, "give the source");
-    if (!out->size) return parse_error(p, "LUA was given an empty source", NULL, "it defines functions");
+    if (!out->size)
+        return parse_error(p, "LUA was given an empty source", NULL, "it defines functions");
     return true;
 }
 
@@ -134,10 +137,10 @@ static bool query_head(struct parse *p, struct job_query *q)
         if (accept_word(p, job_op_name(op))) q->op = op;
     switch (q->op) {
     case JOB_OP_NONE:
-        return parse_error(p, more(p) ? "unknown query" : "a query is missing",
-                     more(p) ? &p->arg[p->at] : NULL,
-                     "expected COUNT, SUM, MIN, MAX, AVG, TOP n, DISTINCT, QUANTILES, HISTOGRAM, "
-                     "GROUP, JOIN pattern or GREP text");
+        return parse_error(
+            p, more(p) ? "unknown query" : "a query is missing", more(p) ? &p->arg[p->at] : NULL,
+            "expected COUNT, SUM, MIN, MAX, AVG, TOP n, DISTINCT, QUANTILES, HISTOGRAM, "
+            "GROUP, JOIN pattern or GREP text");
     case JOB_OP_TOP:
         if (!number(p, "TOP takes a number from 1 to 100000", 1, JOB_TOP_MAX, &n)) return false;
         q->n = (uint32_t)n;
@@ -171,10 +174,11 @@ static bool query_end(struct parse *p, struct job_query *q)
     if (q->op == JOB_OP_GROUP && !q->by)
         return parse_error(p, "GROUP does not say by what", NULL, "add BY field, or BY PART n");
     if (q->op != JOB_OP_GROUP && q->by)
-        return parse_error(p, "BY is not for", &name, "it is for GROUP, COUNT, SUM, MIN, MAX and AVG");
+        return parse_error(p, "BY is not for", &name,
+                           "it is for GROUP, COUNT, SUM, MIN, MAX and AVG");
     if (q->op == JOB_OP_JOIN && !q->field.size)
         return parse_error(p, "JOIN does not say on what", NULL,
-                     "add FIELD f: records with equal f are joined");
+                           "add FIELD f: records with equal f are joined");
     return true;
 }
 
@@ -186,7 +190,7 @@ static bool type(struct parse *p)
             return true;
         }
     return parse_error(p, more(p) ? "unknown type" : "TYPE lacks its argument",
-                 more(p) ? &p->arg[p->at] : NULL, "expected string, hash, list, set or zset");
+                       more(p) ? &p->arg[p->at] : NULL, "expected string, hash, list, set or zset");
 }
 
 static bool limits(struct parse *p)
@@ -214,8 +218,8 @@ static bool limits(struct parse *p)
     }
     if (p->at > from) return true;
     return parse_error(p, more(p) ? "unknown limit" : "LIMITS lacks its arguments",
-                 more(p) ? &p->arg[p->at] : NULL,
-                 "expected TIME, CPU, MEMORY, SPILL or OUTPUT, and a number");
+                       more(p) ? &p->arg[p->at] : NULL,
+                       "expected TIME, CPU, MEMORY, SPILL or OUTPUT, and a number");
 }
 
 /* An id as people see it (redis/internal/db_snapshot.h). */
@@ -248,15 +252,16 @@ static bool step_clause(struct parse *p, bool combine, uint8_t *op, struct bytes
     *op = value_op(p, combine ? JOB_OP_SUM : JOB_OP_COUNT);
     if (*op) return true;
     return parse_error(p, "what follows is no way to", &name,
-                 combine ? "expected LUA source, SUM, MIN or MAX"
-                         : "expected LUA source, SUM, COUNT, MIN or MAX");
+                       combine ? "expected LUA source, SUM, MIN or MAX"
+                               : "expected LUA source, SUM, COUNT, MIN or MAX");
 }
 
 static int submit_clause(struct parse *p)
 {
     struct job_spec *s = p->s;
     uint64_t n;
-    if (accept_word(p, "COMBINE")) return step_clause(p, true, &s->combine_op, &s->combine) ? 1 : -1;
+    if (accept_word(p, "COMBINE"))
+        return step_clause(p, true, &s->combine_op, &s->combine) ? 1 : -1;
     if (accept_word(p, "REDUCE")) return step_clause(p, false, &s->reduce_op, &s->reduce) ? 1 : -1;
     if (accept_word(p, "RETURN")) {
         s->into = false;
@@ -284,9 +289,10 @@ static bool clauses(struct parse *p, bool submit)
         if (found < 0) return false;
         if (found) continue;
         return parse_error(p, "unknown word", &p->arg[p->at],
-                     submit ? "expected COMBINE, REDUCE, MATCH, TYPE, SNAPSHOT, INTO, RETURN, "
-                              "PARTITIONS, LIMITS (and for queries FIELD, BY)"
-                            : "expected MATCH, TYPE, FIELD, BY, SNAPSHOT or LIMITS");
+                           submit
+                               ? "expected COMBINE, REDUCE, MATCH, TYPE, SNAPSHOT, INTO, RETURN, "
+                                 "PARTITIONS, LIMITS (and for queries FIELD, BY)"
+                               : "expected MATCH, TYPE, FIELD, BY, SNAPSHOT or LIMITS");
     }
     return p->s->kind != JOB_KIND_QUERY || query_end(p, &p->s->query);
 }
@@ -305,8 +311,9 @@ static bool parse_job_kind(struct parse *p)
         return parse_error(p, "TASKS does not say what to do", NULL, "expected TASKS n LUA source");
     }
     if (!accept_word(p, "MAP"))
-        return parse_error(p, "what to do is missing", NULL,
-                     "expected MAP LUA source, MAP query or TASKS n LUA source after the name");
+        return parse_error(
+            p, "what to do is missing", NULL,
+            "expected MAP LUA source, MAP query or TASKS n LUA source after the name");
     if (accept_word(p, "LUA")) return source(p, &s->map);
     s->kind = JOB_KIND_QUERY;
     return query_head(p, &s->query);
@@ -318,10 +325,11 @@ static bool check_combination(struct parse *p)
     const struct job_spec *s = p->s;
     if (s->kind == JOB_KIND_QUERY &&
         (s->combine.size || s->reduce.size || s->combine_op || s->reduce_op))
-        return parse_error(p, "COMBINE and REDUCE are not for queries", NULL, "a query brings its own");
+        return parse_error(p, "COMBINE and REDUCE are not for queries", NULL,
+                           "a query brings its own");
     if (s->kind == JOB_KIND_TASKS && (s->type || s->snapshot || !bytes_equal(s->match, BYTES("*"))))
         return parse_error(p, "MATCH, TYPE and SNAPSHOT are not for TASKS", NULL,
-                     "its tasks read no keys");
+                           "its tasks read no keys");
     return true;
 }
 

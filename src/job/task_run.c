@@ -40,7 +40,8 @@ static bool flush_out(struct task_run *t, char *error)
     return good;
 }
 
-static bool put_pair(void *ctx, uint32_t partition, struct bytes key, struct bytes value, char *error)
+static bool put_pair(void *ctx, uint32_t partition, struct bytes key, struct bytes value,
+                     char *error)
 {
     struct task_run *t = ctx;
     if (t->out.size &&

@@ -181,7 +181,8 @@ static struct worker_event exit_event(struct worker *w)
                   WEXITSTATUS(status));
 }
 
-static struct worker_event counts_event(struct worker *w, enum worker_frame type, struct bytes payload)
+static struct worker_event counts_event(struct worker *w, enum worker_frame type,
+                                        struct bytes payload)
 {
     struct reader r = reader_of(payload);
     struct worker_event ev = {.records = reader_u64(&r), .bytes = reader_u64(&r)};

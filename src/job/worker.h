@@ -5,10 +5,10 @@
  *   to the worker     START   task, attempt, tasks, partitions (varints), reduces:1, spec (the
  * rest) INPUT   a piece of the input stream: records (records.h) for a map, pairs (task_value.h)
  * for a reduce; pieces may be cut anywhere END     no more input UNDUMP  in place of all these
- * (restore_worker.h): now_ms:8, a payload of DUMP's; OUT or ERROR follows, and then it may be said again to
- * the parent     OUT     partition (varint), then whole pairs PROGRESS  records, bytes of input,
- * bytes spilled (varints); once a second DONE    records, bytes of input, pairs and bytes of output
- * (varints). The last ERROR   one line of text. The last
+ * (restore_worker.h): now_ms:8, a payload of DUMP's; OUT or ERROR follows, and then it may be said
+ * again to the parent     OUT     partition (varint), then whole pairs PROGRESS  records, bytes of
+ * input, bytes spilled (varints); once a second DONE    records, bytes of input, pairs and bytes of
+ * output (varints). The last ERROR   one line of text. The last
  *
  * The process: worker_main gets the socket as fd WORKER_FD and the spill file, opened by the parent
  * before, as fd WORKER_SPILL_FD; all other descriptors are closed, then it locks itself in

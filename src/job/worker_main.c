@@ -195,7 +195,8 @@ static bool read_dump(struct work *w, struct bytes payload)
     struct reader r = reader_of(payload);
     int64_t now_ms = (int64_t)reader_u64(&r);
     struct bytes dump = reader_take(&r, reader_remaining(&r));
-    if (rdb_payload_check(dump) && rdb_payload_commands(dump, now_ms, RESTORE_WORKER_OUTPUT_MAX, &commands, error))
+    if (rdb_payload_check(dump) &&
+        rdb_payload_commands(dump, now_ms, RESTORE_WORKER_OUTPUT_MAX, &commands, error))
         frame_send(w, WORKER_OUT, buf_bytes(&commands));
     else
         frame_send(w, WORKER_ERROR, bytes_str(error));

@@ -4,16 +4,17 @@
 #include "node/loop.h"
 #include "base/mem.h"
 
-#define TIMERS_PER_ITERATION_MAX    256 /* alarms in one turn */
-#define SCRATCH_BYTES_MAX (4u << 20)
-#define WAL_PROBE_INTERVAL   (1000 * MS) /* a write to an idle log, to know that the device lives */
+#define TIMERS_PER_ITERATION_MAX 256 /* alarms in one turn */
+#define SCRATCH_BYTES_MAX        (4u << 20)
+#define WAL_PROBE_INTERVAL       (1000 * MS) /* a write to an idle log, to know that the device lives */
 
 /* Others wait for it: for what a split bore, for the record of a seal or a merge; or a merge waits,
  * which a wipe in memory would hide. */
 static bool needs_flush(const struct group *g)
 {
     const struct shard *s = g->shard;
-    return shard_has_unflushed_child(s) || s->sealed > s->flushed || (g->row.merge_id && s->wiped > s->flushed);
+    return shard_has_unflushed_child(s) || s->sealed > s->flushed ||
+           (g->row.merge_id && s->wiped > s->flushed);
 }
 
 /* Each part does what is due, and says by itself when it wants to be looked at again (group_due).
@@ -186,7 +187,10 @@ uint64_t loop_iterate(void *ctx, uint64_t now)
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
     if (n->node_id_max > 1 && n->heartbeat_at < deadline) deadline = n->heartbeat_at;
-    return n->replies_ready || n->ready_groups || more || !list_empty(&n->slice.clients_with_replies) ? now : deadline;
+    return n->replies_ready || n->ready_groups || more ||
+                   !list_empty(&n->slice.clients_with_replies)
+               ? now
+               : deadline;
 }
 
 void node_check(struct node *n)

@@ -133,25 +133,25 @@ static bool open_state(struct node *n, char *error, size_t error_size)
 
 /* All that a room tells the rooms above it. */
 static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
-                                             .split_applied = replica_on_split_child,
-                                             .can_apply = merge_before_apply,
-                                             .member_left = transfer_stop,
-                                             .log_needed = transfer_floor,
-                                             .wake = key_wait_wake,
-                                             .txn_ended = request_cancel_locks,
-                                             .job_written = jobs_mark_changed,
-                                             .slots_changed = groups_update_routes,
-                                             .unreadable = node_scrub,
-                                             .on_timer = group_on_timer};
+                                                   .split_applied = replica_on_split_child,
+                                                   .can_apply = merge_before_apply,
+                                                   .member_left = transfer_stop,
+                                                   .log_needed = transfer_floor,
+                                                   .wake = key_wait_wake,
+                                                   .txn_ended = request_cancel_locks,
+                                                   .job_written = jobs_mark_changed,
+                                                   .slots_changed = groups_update_routes,
+                                                   .unreadable = node_scrub,
+                                                   .on_timer = group_on_timer};
 static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_reply,
-                                             .on_free = blocked_free,
-                                             .cross_group = txn_from_request,
-                                             .abandoned = blocked_is_abandoned};
+                                                 .on_free = blocked_free,
+                                                 .cross_group = txn_from_request,
+                                                 .abandoned = blocked_is_abandoned};
 static const struct cluster_hooks cluster_hooks = {.job_frame = job_on_frame,
-                                               .pubsub_frame = pubsub_on_frame,
-                                               .peer_lost = pubsub_peer_lost,
-                                               .fill_report = status_report,
-                                               .users_changed = auth_apply_users};
+                                                   .pubsub_frame = pubsub_on_frame,
+                                                   .peer_lost = pubsub_peer_lost,
+                                                   .fill_report = status_report,
+                                                   .users_changed = auth_apply_users};
 
 static bool listen_on(struct node *n, const char *address, const struct io_handler *h,
                       struct io_listener **out, char *error, size_t error_size)
@@ -245,7 +245,8 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
         !listen_on(n, config->bind_http, &http_handler, &n->http_listener, error, error_size))
         goto fail;
     if (has_map) node_on_id_assigned(n);
-    if (has_map && n->identity.bootstrapped && !n->identity.rolled_back) node_start_participating(n);
+    if (has_map && n->identity.bootstrapped && !n->identity.rolled_back)
+        node_start_participating(n);
     io->client = (struct io_client){loop_iterate, n};
     n->started = true;
     return n;

@@ -240,8 +240,8 @@ static void broadcast_chosen(struct step_ctx *t)
     for (int i = 0; i < px->opt.config.count; i++)
         if (i != px->self && !px->peer[i].paused)
             paxos_send(t, px->opt.config.member[i].replica, 0,
-                      (struct paxos_message){
-                          .type = PAXOS_COMMIT, .ballot = px->ballot, .chosen = px->chosen});
+                       (struct paxos_message){
+                           .type = PAXOS_COMMIT, .ballot = px->ballot, .chosen = px->chosen});
 }
 
 /* A configuration that I proposed is chosen, and in force (those who left were told). */
@@ -280,7 +280,8 @@ void leader_advance(struct step_ctx *t)
     uint64_t match[PAXOS_MEMBERS_MAX];
     for (int i = 0; i < px->opt.config.count; i++)
         match[i] = i == px->self ? own_match(px) : px->peer[i].match;
-    uint64_t chosen = paxos_quorum_value(&px->opt.config, match, paxos_quorum_accept(&px->opt.config));
+    uint64_t chosen =
+        paxos_quorum_value(&px->opt.config, match, paxos_quorum_accept(&px->opt.config));
     if (chosen <= px->chosen) return;
 
     ASSERT(chosen <= px->streamed);
@@ -390,7 +391,8 @@ void follower_accept_pending(struct step_ctx *t)
 static void accept_entry(struct step_ctx *t, struct paxos_entry *e, uint64_t chosen)
 {
     struct paxos *px = t->px;
-    if (e->position <= px->streamed || e->position > log_window_limit(px) || !log_window_reserve(t, e->position))
+    if (e->position <= px->streamed || e->position > log_window_limit(px) ||
+        !log_window_reserve(t, e->position))
         return;
     if (MUTANT(MUTANT_GAP_ACCEPT) && e->position <= px->last + 1) px->streamed = e->position - 1;
     if (e->position == px->streamed + 1)
@@ -412,11 +414,11 @@ static bool follow_ballot(struct step_ctx *t, const struct paxos_message *m)
     }
     if (m->ballot < px->promised && !MUTANT(MUTANT_ACCEPT_BELOW_PROMISE)) {
         paxos_send(t, m->from, paxos_reply_lsn(px),
-                  (struct paxos_message){.type = PAXOS_NACK,
-                                         .ballot = m->ballot,
-                                         .promised = px->promised,
-                                         .position = px->chosen,
-                                         .chosen = px->chosen});
+                   (struct paxos_message){.type = PAXOS_NACK,
+                                          .ballot = m->ballot,
+                                          .promised = px->promised,
+                                          .position = px->chosen,
+                                          .chosen = px->chosen});
         return false;
     }
     if (m->ballot > px->promised) {
@@ -430,7 +432,8 @@ static bool follow_ballot(struct step_ctx *t, const struct paxos_message *m)
         px->leader_chosen = 0;
         px->streamed = px->chosen;
         /* After a restart, some of this ballot is there already. */
-        while (px->streamed < px->last && log_window_entry(px, px->streamed + 1)->ballot == m->ballot)
+        while (px->streamed < px->last &&
+               log_window_entry(px, px->streamed + 1)->ballot == m->ballot)
             px->streamed += 1;
     }
     return true;
@@ -478,6 +481,7 @@ void follower_on_commit(struct step_ctx *t, const struct paxos_message *m)
         return;
     }
     if (m->ballot >= px->promised) election_follow(t, m, m->ballot);
-    if (px->followed_ballot == m->ballot || MUTANT(MUTANT_COMMIT_OWN_VALUE)) follower_commit(t, m->chosen);
+    if (px->followed_ballot == m->ballot || MUTANT(MUTANT_COMMIT_OWN_VALUE))
+        follower_commit(t, m->chosen);
     catchup_note_chosen(t, m->from, m->chosen, px->followed_ballot != m->ballot);
 }

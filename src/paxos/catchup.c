@@ -36,8 +36,8 @@ static void serve_fetch(struct step_ctx *t, uint16_t to, uint64_t from)
     ASSERT(from <= px->chosen);
     px->stats.can_fetch += 1;
     paxos_emit(t,
-              (struct paxos_effect){
-                  .type = PAXOS_FX_SERVE_FETCH, .to = to, .position = from, .chosen = px->chosen});
+               (struct paxos_effect){
+                   .type = PAXOS_FX_SERVE_FETCH, .to = to, .position = from, .chosen = px->chosen});
 }
 
 /* Peer i misses all from `missing` on. */
@@ -68,10 +68,10 @@ void catchup_on_gap(struct step_ctx *t, int i, uint64_t missing)
         leader_stream(t, i);
     } else {
         paxos_send(t, px->opt.config.member[i].replica, 0,
-                  (struct paxos_message){.type = PAXOS_ACCEPT,
-                                         .ballot = px->ballot,
-                                         .position = px->streamed,
-                                         .chosen = px->chosen});
+                   (struct paxos_message){.type = PAXOS_ACCEPT,
+                                          .ballot = px->ballot,
+                                          .position = px->streamed,
+                                          .chosen = px->chosen});
     }
 }
 
@@ -125,8 +125,8 @@ static void report_caught_up(struct step_ctx *t, uint16_t from)
 {
     struct paxos *px = t->px;
     paxos_send(t, from, 0,
-              (struct paxos_message){
-                  .type = PAXOS_FETCH, .position = px->streamed + 1, .chosen = px->chosen});
+               (struct paxos_message){
+                   .type = PAXOS_FETCH, .position = px->streamed + 1, .chosen = px->chosen});
 }
 
 /* Entries that the sender knows to be chosen: they replace whatever was accepted at their
@@ -202,10 +202,10 @@ static void probe_peers(struct step_ctx *t)
         if (peer->resend_wait < timeout) peer->resend_wait *= 2;
         peer->resend_at = t->now + peer->resend_wait;
         paxos_send(t, px->opt.config.member[i].replica, 0,
-                  (struct paxos_message){.type = PAXOS_ACCEPT,
-                                         .ballot = px->ballot,
-                                         .position = px->streamed,
-                                         .chosen = px->chosen});
+                   (struct paxos_message){.type = PAXOS_ACCEPT,
+                                          .ballot = px->ballot,
+                                          .position = px->streamed,
+                                          .chosen = px->chosen});
     }
 }
 
@@ -219,7 +219,8 @@ void catchup_tick(struct step_ctx *t)
     struct paxos *px = t->px;
     if (px->role == PAXOS_LEADER)
         probe_peers(t);
-    else if (px->fetch_at && t->now >= px->fetch_at && px->known_chosen > px->chosen && can_fetch(px))
+    else if (px->fetch_at && t->now >= px->fetch_at && px->known_chosen > px->chosen &&
+             can_fetch(px))
         fetch(t, px->leader ? px->leader : px->fetch_from, px->chosen + 1);
 
     /* A hint for recovery, once the group is quiet: else each entry's record carries one. */

@@ -1,8 +1,8 @@
 /* Who the members are, whose votes count, and the switch from one configuration to the next.
  *
  * A CONFIG entry at position i is chosen by the members before it; the configuration it carries is
- * in force above i, at once and whole (docs/internals/paxos.md, P13 to P19; Lamport, Malkhi and Zhou,
- * "Reconfiguring a State Machine", 2010, with a window of one: nothing is proposed above an
+ * in force above i, at once and whole (docs/internals/paxos.md, P13 to P19; Lamport, Malkhi and
+ * Zhou, "Reconfiguring a State Machine", 2010, with a window of one: nothing is proposed above an
  * unchosen one). What a machine calls its configuration is the one in force above its watermark, or
  * a younger one that it was born with.
  *
@@ -137,7 +137,8 @@ uint32_t paxos_quorum_accept(const struct paxos_config *c)
 uint32_t paxos_count_votes(const struct paxos *px, uint8_t members)
 {
     uint32_t count = 0;
-    for (int i = 0; i < px->opt.config.count; i++) count += members >> i & 1 && paxos_member_votes(px, i);
+    for (int i = 0; i < px->opt.config.count; i++)
+        count += members >> i & 1 && paxos_member_votes(px, i);
     return count;
 }
 
@@ -212,8 +213,8 @@ static void notify_removed_members(struct step_ctx *t, const struct paxos_config
         if (from->member[i].replica != px->opt.replica &&
             paxos_member_of(px, from->member[i].replica) < 0)
             paxos_send(t, from->member[i].replica, 0,
-                      (struct paxos_message){
-                          .type = PAXOS_COMMIT, .ballot = px->ballot, .chosen = px->chosen});
+                       (struct paxos_message){
+                           .type = PAXOS_COMMIT, .ballot = px->ballot, .chosen = px->chosen});
 }
 
 /* From here on `next`, set by entry `id`, is the configuration. What follows from it for the role
@@ -289,7 +290,7 @@ void config_tick(struct step_ctx *t)
         if (i == px->self || m->role != PAXOS_VOTER) continue;
         if (lease_suspects(px->opt.leases, m->node, timeout, px->leader_since, t->now)) continue;
         paxos_send(t, m->replica, 0,
-                  (struct paxos_message){
-                      .type = PAXOS_LEARN, .position = px->chosen, .chosen = px->chosen});
+                   (struct paxos_message){
+                       .type = PAXOS_LEARN, .position = px->chosen, .chosen = px->chosen});
     }
 }

@@ -8,7 +8,8 @@
 
 #include <string.h>
 
-#define PREVOTES_BEFORE_LEARNERS 3 /* pre-votes among those that vote, before others are asked as well */
+#define PREVOTES_BEFORE_LEARNERS                                                                   \
+    3 /* pre-votes among those that vote, before others are asked as well */
 
 /* ---- helpers ---- */
 
@@ -58,7 +59,8 @@ static bool leader_alive(const struct paxos *px, uint64_t now)
 }
 
 /* Does the sender lead at `ballot` still, or is the message from before it gave up, or left? */
-static bool sender_may_lead(const struct paxos *px, const struct paxos_message *m, paxos_ballot ballot)
+static bool sender_may_lead(const struct paxos *px, const struct paxos_message *m,
+                            paxos_ballot ballot)
 {
     if (ballot == px->released) return false;
     return paxos_lease_holder(px, m->from) || m->config > px->opt.config_id.position;
@@ -117,11 +119,11 @@ static uint64_t retry_delay(struct step_ctx *t)
 void election_send_resigned(struct step_ctx *t, uint64_t after_lsn, paxos_ballot released)
 {
     const struct paxos *px = t->px;
-    struct paxos_message m = {.type = PAXOS_RESIGNED,
-                              .ballot = px->ballot,
-                              .released = released,
-                              .chosen =
-                                  released && !MUTANT(MUTANT_RESIGN_WITH_LATER_CHOSEN) ? 0 : px->chosen};
+    struct paxos_message m = {
+        .type = PAXOS_RESIGNED,
+        .ballot = px->ballot,
+        .released = released,
+        .chosen = released && !MUTANT(MUTANT_RESIGN_WITH_LATER_CHOSEN) ? 0 : px->chosen};
     for (int i = 0; i < px->opt.config.count; i++)
         if (i != px->self) paxos_send(t, px->opt.config.member[i].replica, after_lsn, m);
 }
@@ -182,7 +184,8 @@ static void request_votes(struct step_ctx *t)
     /* In vain: somebody may be a voter by now, and one that never campaigns (seed 9000809). */
     bool include_learners = !paxos_may_lead(px) || (pre && px->attempts > PREVOTES_BEFORE_LEARNERS);
     for (int i = 0; i < px->opt.config.count; i++)
-        if (i != px->self && !(px->votes >> i & 1) && (paxos_member_votes(px, i) || include_learners))
+        if (i != px->self && !(px->votes >> i & 1) &&
+            (paxos_member_votes(px, i) || include_learners))
             paxos_send(t, px->opt.config.member[i].replica, pre ? 0 : paxos_reply_lsn(px), m);
     px->vote_resend_at = t->now + px->opt.election_timeout_ns / 8;
 }
@@ -193,7 +196,8 @@ static paxos_ballot next_ballot(const struct paxos *px)
 {
     paxos_ballot top = px->promised > px->highest_seen ? px->promised : px->highest_seen;
     if (px->ballot > top) top = px->ballot;
-    if (px->opt.config_id.origin > top && !MUTANT(MUTANT_LOW_BALLOT)) top = px->opt.config_id.origin;
+    if (px->opt.config_id.origin > top && !MUTANT(MUTANT_LOW_BALLOT))
+        top = px->opt.config_id.origin;
     uint64_t round = paxos_ballot_round(top);
     if (round < px->opt.round_start) round = px->opt.round_start;
     return paxos_ballot_make(round + 1, px->opt.replica);
@@ -294,7 +298,8 @@ void election_on_promise(struct step_ctx *t, const struct paxos_message *m)
     int i = paxos_member_of(px, m->from);
     for (uint32_t k = 0; k < m->entry_count; k++) {
         const struct paxos_entry *e = &m->entries[k];
-        if (e->ballot >= px->ballot || (e->position > px->chosen && e->position > log_window_limit(px))) {
+        if (e->ballot >= px->ballot ||
+            (e->position > px->chosen && e->position > log_window_limit(px))) {
             px->stats.malformed += 1;
             return;
         }
@@ -370,13 +375,13 @@ void election_reject(struct step_ctx *t, const struct paxos_message *m, uint8_t 
     const struct paxos *px = t->px;
     if (px->role == PAXOS_LEADER) flags |= PAXOS_F_LEADER;
     paxos_send(t, m->from, paxos_reply_lsn(px),
-              (struct paxos_message){.type = PAXOS_NACK,
-                                     .flags = flags,
-                                     .ballot = m->ballot,
-                                     .promised = px->promised,
-                                     .position = px->chosen,
-                                     .chosen = px->chosen,
-                                     .released = released_ballot(px)});
+               (struct paxos_message){.type = PAXOS_NACK,
+                                      .flags = flags,
+                                      .ballot = m->ballot,
+                                      .promised = px->promised,
+                                      .position = px->chosen,
+                                      .chosen = px->chosen,
+                                      .released = released_ballot(px)});
 }
 
 void election_on_prevote(struct step_ctx *t, const struct paxos_message *m)
@@ -397,11 +402,11 @@ void election_on_prevote(struct step_ctx *t, const struct paxos_message *m)
         election_reject(t, m, 0);
     else
         paxos_send(t, m->from, 0,
-                  (struct paxos_message){.type = PAXOS_PREVOTE_OK,
-                                         .ballot = m->ballot,
-                                         .promised = px->promised,
-                                         .chosen = px->chosen,
-                                         .released = released_ballot(px)});
+                   (struct paxos_message){.type = PAXOS_PREVOTE_OK,
+                                          .ballot = m->ballot,
+                                          .promised = px->promised,
+                                          .chosen = px->chosen,
+                                          .released = released_ballot(px)});
 }
 
 static void promise_send(struct step_ctx *t, const struct paxos_message *m)
@@ -415,12 +420,12 @@ static void promise_send(struct step_ctx *t, const struct paxos_message *m)
         entries[count++] = *log_window_entry(px, p);
     }
     paxos_send(t, m->from, paxos_reply_lsn(px),
-              (struct paxos_message){.type = PAXOS_PROMISE,
-                                     .ballot = m->ballot,
-                                     .chosen = px->chosen,
-                                     .mark = paxos_mark_for(px, m->from),
-                                     .entry_count = count,
-                                     .entries = entries});
+               (struct paxos_message){.type = PAXOS_PROMISE,
+                                      .ballot = m->ballot,
+                                      .chosen = px->chosen,
+                                      .mark = paxos_mark_for(px, m->from),
+                                      .entry_count = count,
+                                      .entries = entries});
 }
 
 /* Phase 1a arrives: an acceptor promises to accept nothing below `ballot` any more (P1), unless a
@@ -477,10 +482,10 @@ void election_transfer_ready(struct step_ctx *t)
     px->lease_released = true;
     px->transfer_until = t->now + px->opt.election_timeout_ns;
     paxos_send(t, px->transfer_to, 0,
-              (struct paxos_message){.type = PAXOS_TIMEOUT_NOW,
-                                     .ballot = px->ballot,
-                                     .released = px->ballot,
-                                     .chosen = px->chosen});
+               (struct paxos_message){.type = PAXOS_TIMEOUT_NOW,
+                                      .ballot = px->ballot,
+                                      .released = px->ballot,
+                                      .chosen = px->chosen});
 }
 
 void election_on_timeout_now(struct step_ctx *t, const struct paxos_message *m)

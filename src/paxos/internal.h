@@ -9,7 +9,8 @@
  * Positions in (floor, chosen] are chosen and were emitted; the leader alone keeps any (a
  * follower's floor is its chosen). Those in (chosen, streamed] were accepted at ballot `follow` in
  * position order, so a commit notice of that ballot covers them; those in (streamed, last] are what
- * older ballots left, kept until overwritten (docs/internals/paxos.md, P6). There is no hole up to `last`. */
+ * older ballots left, kept until overwritten (docs/internals/paxos.md, P6). There is no hole up to
+ * `last`. */
 #ifndef SYNOD_PAXOS_INTERNAL_H
 #define SYNOD_PAXOS_INTERNAL_H
 
@@ -48,7 +49,7 @@ struct paxos {
     uint8_t role; /* enum paxos_role */
     bool started;
     bool installing; /* a snapshot is taking the place of the state: nothing is chosen meanwhile */
-    bool config_switched;   /* the configuration changed, and the role has not followed yet */
+    bool config_switched; /* the configuration changed, and the role has not followed yet */
     uint64_t
         remind_at; /* when to remind the voters of a configuration in which I am none; 0: never */
     uint64_t remind_wait;
@@ -59,24 +60,24 @@ struct paxos {
     paxos_ballot followed_ballot;
     struct paxos_id last_valid;
     uint64_t lsn, synced;
-    uint64_t chosen_hint;  /* restore: positions known chosen. Later: the last chosen watermark written to
-                       the log */
-    uint64_t known_chosen; /* highest position known chosen, by anybody's word */
-    uint64_t leader_chosen; /* the same, of `follow`, by its leader's word: it covers what was accepted at
-                         it */
+    uint64_t chosen_hint;   /* restore: positions known chosen. Later: the last chosen watermark
+                        written to   the log */
+    uint64_t known_chosen;  /* highest position known chosen, by anybody's word */
+    uint64_t leader_chosen; /* the same, of `follow`, by its leader's word: it covers what was
+                         accepted at it */
     uint64_t fetch_at; /* when to ask for what heard > chosen says is missing; 0: nothing asked */
     uint16_t fetch_from;
     uint16_t leader; /* as far as known; 0: nobody */
     uint64_t leader_since;
 
     /* candidate */
-    paxos_ballot prevote_ballot;  /* of the pre-vote */
+    paxos_ballot prevote_ballot; /* of the pre-vote */
     paxos_ballot ballot; /* the last one I asked promises for; mine to lead only in roles CANDIDATE
                             and LEADER */
-    paxos_ballot highest_seen;   /* highest heard of */
-    paxos_ballot released; /* somebody's, known to be led no more */
-    uint64_t promise_lsn;  /* append number of my promise to myself */
-    uint64_t campaign_at;  /* when to campaign if there is still no leader; UINT64_MAX: never */
+    paxos_ballot highest_seen; /* highest heard of */
+    paxos_ballot released;     /* somebody's, known to be led no more */
+    uint64_t promise_lsn;      /* append number of my promise to myself */
+    uint64_t campaign_at;      /* when to campaign if there is still no leader; UINT64_MAX: never */
     uint64_t candidate_until;
     uint64_t vote_resend_at; /* when to repeat PREVOTE or PREPARE */
     uint32_t attempts;
@@ -94,7 +95,7 @@ struct paxos {
     uint64_t checked_at;     /* when that was last looked at */
     uint64_t busy_at;        /* when something was last chosen */
     uint16_t transfer_to;    /* 0: no transfer under way */
-    bool lease_released;        /* this ballot's lease was handed over */
+    bool lease_released;     /* this ballot's lease was handed over */
     uint64_t transfer_until;
 
     /* reads: one confirmation round at a time */
@@ -137,7 +138,8 @@ bool paxos_member_votes(const struct paxos *px, int i);
 bool paxos_is_sole_voter(const struct paxos *px);
 bool paxos_may_campaign(const struct paxos *px);
 bool paxos_may_lead(const struct paxos *px);
-uint32_t paxos_count_votes(const struct paxos *px, uint8_t members); /* of these, whose votes count */
+uint32_t paxos_count_votes(const struct paxos *px,
+                           uint8_t members); /* of these, whose votes count */
 bool config_read(const struct paxos *px, const struct paxos_entry *e, struct paxos_config *out);
 bool config_follows(const struct paxos *px, const struct paxos_entry *e);
 void config_switch(struct step_ctx *t, const struct paxos_config *next, struct paxos_id id);
@@ -149,16 +151,18 @@ void config_tick(struct step_ctx *t);
 /* log_window.c */
 struct paxos_cell *log_window_at(const struct paxos *px, uint64_t position);
 struct paxos_entry *log_window_entry(const struct paxos *px,
-                               uint64_t position); /* accepted there, or NULL */
+                                     uint64_t position);        /* accepted there, or NULL */
 bool log_window_reserve(struct step_ctx *t, uint64_t position); /* may let go of retained entries */
 void log_window_release(struct step_ctx *t, void *value);
 /* Accepts `e` (taking its value) at its ballot: replaces what is there, appends. `chosen` goes into
  * the record. */
 void log_window_accept(struct step_ctx *t, struct paxos_entry *e, uint64_t chosen);
-void log_window_set_pending(struct step_ctx *t, struct paxos_entry *e); /* as pending; keeps the higher ballot */
+void log_window_set_pending(struct step_ctx *t,
+                            struct paxos_entry *e); /* as pending; keeps the higher ballot */
 void log_window_clear_pending(struct step_ctx *t);
-void log_window_choose(struct step_ctx *t); /* position chosen + 1, which is accepted, is chosen: emit it */
-void log_window_trim(struct step_ctx *t);   /* lets go of retained entries that no live peer needs */
+void log_window_choose(
+    struct step_ctx *t); /* position chosen + 1, which is accepted, is chosen: emit it */
+void log_window_trim(struct step_ctx *t); /* lets go of retained entries that no live peer needs */
 uint64_t log_window_limit(const struct paxos *px); /* highest position that may be accepted now */
 bool entry_well_formed(const struct paxos_entry *e);
 

@@ -1,7 +1,7 @@
-/* Leases between nodes: lease.h says what they promise; docs/internals/paxos.md L1..L5 say why that suffices.
- * Every function is a few comparisons of clock readings, all of one machine each: no clock is ever
- * compared with another's, only rates are trusted, to within drift_ppm. (Gray and Cheriton,
- * "Leases", SOSP 1989, section 5, on clock rates.) */
+/* Leases between nodes: lease.h says what they promise; docs/internals/paxos.md L1..L5 say why that
+ * suffices. Every function is a few comparisons of clock readings, all of one machine each: no
+ * clock is ever compared with another's, only rates are trusted, to within drift_ppm. (Gray and
+ * Cheriton, "Leases", SOSP 1989, section 5, on clock rates.) */
 #include "paxos/lease.h"
 
 #include <string.h>
@@ -48,8 +48,7 @@ struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t
 
 /* The peer granted `duration` of its clock from the heartbeat's receipt, which is after t_send;
  * over that time our clock may have run faster than its by the drift of both (L2). */
-void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a,
-                     uint64_t now)
+void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a, uint64_t now)
 {
     if (peer >= LEASE_NODES_MAX || peer == t->self) return; /* hostile */
     struct lease_peer *p = &t->peer[peer];
@@ -80,7 +79,7 @@ uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint6
 }
 
 struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
-                                       const struct lease_heartbeat *hb, uint64_t now)
+                                      const struct lease_heartbeat *hb, uint64_t now)
 {
     if (peer >= LEASE_NODES_MAX || peer == t->self) return (struct lease_reply){0};
     struct lease_peer *p = &t->peer[peer];
@@ -92,9 +91,9 @@ struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
     p->heartbeat_at = now;
     if (now + t->duration > p->granted_until) p->granted_until = now + t->duration;
     return (struct lease_reply){.incarnation = t->incarnation,
-                                 .seq = hb->seq,
-                                 .t_send = hb->t_send,
-                                 .mark = tagged(t->incarnation, p->groups_taken)};
+                                .seq = hb->seq,
+                                .t_send = hb->t_send,
+                                .mark = tagged(t->incarnation, p->groups_taken)};
 }
 
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now)

@@ -23,9 +23,9 @@
 
 struct lease_peer {
     /* as a receiver of its heartbeats */
-    uint64_t heartbeat_at;      /* when its last heartbeat came; 0: never */
+    uint64_t heartbeat_at;  /* when its last heartbeat came; 0: never */
     uint64_t granted_until; /* my promise to it */
-    uint32_t groups_taken;          /* groups promised away from it; wraps (docs/reference/limits.md) */
+    uint32_t groups_taken;  /* groups promised away from it; wraps (docs/reference/limits.md) */
     uint64_t incarnation;   /* its */
     /* as a sender of heartbeats to it */
     uint64_t seq;             /* last sent: the incarnation's tag, then a 32-bit count that wraps */
@@ -36,11 +36,11 @@ struct lease_peer {
 
 struct lease_table {
     uint16_t self;
-    uint64_t incarnation;  /* rises at every start of this node; never 0 */
-    uint64_t duration;     /* L, ns */
-    uint32_t drift_ppm;    /* epsilon: 5000 is 0.5 % */
+    uint64_t incarnation;      /* rises at every start of this node; never 0 */
+    uint64_t duration;         /* L, ns */
+    uint32_t drift_ppm;        /* epsilon: 5000 is 0.5 % */
     uint64_t no_promise_until; /* after a restart: no promise before */
-    bool released;         /* reserved: this node sends no heartbeats (disk or reactor stuck) */
+    bool released;             /* reserved: this node sends no heartbeats (disk or reactor stuck) */
     struct lease_peer peer[LEASE_NODES_MAX];
 };
 
@@ -60,13 +60,13 @@ void lease_init(struct lease_table *t, uint16_t self, uint64_t incarnation, uint
 /* Sender. */
 struct lease_heartbeat lease_send(struct lease_table *t, uint16_t peer, uint64_t now);
 void lease_on_reply(struct lease_table *t, uint16_t peer, const struct lease_reply *a,
-                     uint64_t now);
+                    uint64_t now);
 /* Until when `peer` supports me in a group for which it last sent `mark`; 0: not known to. */
 uint64_t lease_supported_until(const struct lease_table *t, uint16_t peer, uint64_t mark);
 
 /* Receiver. */
 struct lease_reply lease_on_heartbeat(struct lease_table *t, uint16_t peer,
-                                       const struct lease_heartbeat *hb, uint64_t now);
+                                      const struct lease_heartbeat *hb, uint64_t now);
 /* May I promise a group, now led (as far as I promised) by node `holder`, to somebody else? holder
  * == self or 0: only the restart wait counts. */
 bool lease_allows(const struct lease_table *t, uint16_t holder, uint64_t now);

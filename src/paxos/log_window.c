@@ -150,10 +150,10 @@ void log_window_choose(struct step_ctx *t)
 
     bool retain = px->role == PAXOS_LEADER;
     paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_CHOSEN,
-                                       .entry = e,
-                                       .valid = valid || sets_config(px, e),
-                                       .position = e->position,
-                                       .take_value = !retain && e->value != NULL});
+                                        .entry = e,
+                                        .valid = valid || sets_config(px, e),
+                                        .position = e->position,
+                                        .take_value = !retain && e->value != NULL});
     if (retain) {
         px->retained_bytes += e->size;
     } else {
@@ -171,8 +171,8 @@ void log_window_trim(struct step_ctx *t)
         if (i != px->self && px->peer[i].live && px->peer[i].match < needed)
             needed = px->peer[i].match;
 
-    uint64_t retained_max =
-        px->opt.inflight_entries_max + 4; /* so that a full window always fits beside what is retained */
+    uint64_t retained_max = px->opt.inflight_entries_max +
+                            4; /* so that a full window always fits beside what is retained */
     while (px->floor < px->chosen &&
            (px->floor < needed || px->retained_bytes > px->opt.retained_bytes_max ||
             px->chosen - px->floor > retained_max))

@@ -3,7 +3,7 @@
  *
  *   election.c  pre-vote, phase 1, stepping down, transfer          accept.c  phase 2, both sides
  *   catchup.c   followers that lack something                       read.c    confirmation rounds,
- * what a lease is worth log_window.c      the log in memory, and the moment of choice         lease.c
+ * what a lease is worth log_window.c      the log in memory, and the moment of choice lease.c
  * grants between nodes    config.c  whose votes count, and how that changes */
 #include "paxos/internal.h"
 
@@ -24,7 +24,7 @@ void paxos_send(struct step_ctx *t, uint16_t to, uint64_t after_lsn, struct paxo
     m.config = t->px->opt.config_id.position;
     if (MUTANT(MUTANT_SKIP_SYNC_WAIT)) after_lsn = 0;
     paxos_emit(t, (struct paxos_effect){
-                     .type = PAXOS_FX_SEND, .to = to, .after_lsn = after_lsn, .message = &m});
+                      .type = PAXOS_FX_SEND, .to = to, .after_lsn = after_lsn, .message = &m});
 }
 
 /* In [0, bound]. Each use draws on from the event's bits, so that two uses in one step differ. */
@@ -41,7 +41,7 @@ void paxos_append_promise(struct step_ctx *t, paxos_ballot ballot)
     px->promised = ballot;
     if (px->highest_seen < ballot) px->highest_seen = ballot;
     paxos_emit(t, (struct paxos_effect){
-                     .type = PAXOS_FX_APPEND_PROMISE, .lsn = ++px->lsn, .promised = ballot});
+                      .type = PAXOS_FX_APPEND_PROMISE, .lsn = ++px->lsn, .promised = ballot});
 }
 
 uint64_t paxos_reply_lsn(const struct paxos *px)
@@ -65,7 +65,8 @@ void paxos_init(struct paxos *px, const struct paxos_options *options, struct pa
                 uint32_t capacity)
 {
     ASSERT(options->config.count >= 1 && options->config.count <= PAXOS_MEMBERS_MAX);
-    ASSERT(options->inflight_entries_max >= 1 && options->inflight_entries_max <= PAXOS_INFLIGHT_MAX);
+    ASSERT(options->inflight_entries_max >= 1 &&
+           options->inflight_entries_max <= PAXOS_INFLIGHT_MAX);
     ASSERT(options->leases && options->election_timeout_ns >= 16);
     ASSERT(capacity >= 1 && (capacity & (capacity - 1)) == 0);
 
@@ -117,7 +118,8 @@ uint32_t paxos_window_min(const struct paxos *px)
     return capacity;
 }
 
-struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *window, uint32_t capacity)
+struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *window,
+                                        uint32_t capacity)
 {
     ASSERT(capacity >= paxos_window_min(px) && (capacity & (capacity - 1)) == 0);
     struct paxos_cell *old = px->window;
@@ -165,7 +167,8 @@ static void restore_emit(struct step_ctx *t)
 uint32_t paxos_restore_window_needed(const struct paxos *px, uint64_t position)
 {
     uint64_t floor = px->chosen; /* what may be emitted makes room */
-    while (!px->installing && floor < px->chosen_hint && floor < px->last && log_window_entry(px, floor + 1))
+    while (!px->installing && floor < px->chosen_hint && floor < px->last &&
+           log_window_entry(px, floor + 1))
         floor++;
     /* Where the log brings young entries before old ones, more than paxos_ring_max may have to wait
      * for the old. */

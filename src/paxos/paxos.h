@@ -3,8 +3,9 @@
  * The machine sees no clock, file, thread, allocator or random source. Time, randomness and "it is
  * on disk now" arrive in events; what must be written, sent or applied leaves as effects, in the
  * order in which they were emitted. The same code therefore runs in the server, in the simulator
- * and in the explorer. (docs/internals/paxos.md has the rules P1.. that the code and the tests cite; Lamport,
- * "Paxos Made Simple", 2001; van Renesse and Altinbuken, "Paxos Made Moderately Complex", 2015.)
+ * and in the explorer. (docs/internals/paxos.md has the rules P1.. that the code and the tests
+ * cite; Lamport, "Paxos Made Simple", 2001; van Renesse and Altinbuken, "Paxos Made Moderately
+ * Complex", 2015.)
  *
  * Words: position (index in the group's log, from 1), ballot, promise, accepted, chosen (a majority
  * accepted it at one ballot), valid (its base is the state it was evaluated on), leader, follower,
@@ -65,7 +66,7 @@ enum paxos_kind {
 struct paxos_entry {
     uint64_t position;
     paxos_ballot ballot; /* the ballot at which it was proposed or accepted (vbal) */
-    paxos_ballot origin;   /* b0 */
+    paxos_ballot origin; /* b0 */
     struct paxos_id base;
     uint64_t hash; /* of the value; compared where two entries must be the same */
     uint32_t size; /* of the value in bytes; counts against the window */
@@ -140,8 +141,8 @@ enum paxos_message_type {
 #define PAXOS_MESSAGE_TYPES (PAXOS_RESIGNED + 1)
 
 /* Entries in one message at most: what a window can hold, a barrier, and the one a gap may add. */
-#define PAXOS_INFLIGHT_MAX  256
-#define PAXOS_ENTRIES_MAX (PAXOS_INFLIGHT_MAX + 8)
+#define PAXOS_INFLIGHT_MAX 256
+#define PAXOS_ENTRIES_MAX  (PAXOS_INFLIGHT_MAX + 8)
 
 enum {
     PAXOS_F_LEADER = 1, /* NACK: I lead, at ballot `promised` */
@@ -269,10 +270,11 @@ struct paxos_options {
                                      to as much at random */
     uint16_t preferred; /* replica that campaigns first in a group that never promised anything; 0:
                            the lowest */
-    uint64_t round_start;    /* for tests: this replica's ballots have higher rounds */
+    uint64_t round_start;          /* for tests: this replica's ballots have higher rounds */
     uint32_t inflight_entries_max; /* unchosen entries in flight at most (1 to PAXOS_WINDOW_MAX) */
     uint32_t inflight_bytes_max;   /* and their bytes (8 MiB); one entry is always allowed */
-    uint32_t retained_bytes_max;   /* chosen entries kept for peers that are slightly behind (4 MiB) */
+    uint32_t
+        retained_bytes_max; /* chosen entries kept for peers that are slightly behind (4 MiB) */
 };
 
 /* The machine. The fields are private to src/paxos (the explorer copies it whole, so it holds no
@@ -296,7 +298,8 @@ uint32_t paxos_window_max(const struct paxos_options *options);
 uint32_t paxos_window_min(const struct paxos *px);
 /* Moves to another ring, no smaller than paxos_ring_least; returns the old one, for the caller to
  * free. */
-struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *window, uint32_t capacity);
+struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *window,
+                                        uint32_t capacity);
 
 /* Recovery, between paxos_init and paxos_start, in log order. `restore_applied` first: what the
  * engine has on disk. An entry at or below the applied position is ignored (its handle is released
@@ -373,12 +376,12 @@ uint64_t paxos_deadline(const struct paxos *px);
 bool paxos_is_quiescent(const struct paxos *px, uint64_t now);
 /* Counters for status and tests. */
 struct paxos_stats {
-    uint64_t malformed;   /* messages ignored because no honest member sends them */
+    uint64_t malformed; /* messages ignored because no honest member sends them */
     uint64_t stale;     /* messages ignored because their time has passed */
     uint64_t campaigns; /* times this replica asked for promises */
     uint64_t elected;   /* times it got them */
     uint64_t repairs;   /* gaps of peers repaired from memory */
-    uint64_t can_fetch;   /* gaps of peers handed to the log (SERVE_FETCH) */
+    uint64_t can_fetch; /* gaps of peers handed to the log (SERVE_FETCH) */
     uint64_t learned;   /* entries learned as chosen */
 };
 const struct paxos_stats *paxos_stats(const struct paxos *px);

@@ -35,17 +35,18 @@ static void confirm_send(struct step_ctx *t)
     for (int i = 0; i < px->opt.config.count; i++)
         if (i != px->self && paxos_member_votes(px, i) && !(px->confirms >> i & 1))
             paxos_send(t, px->opt.config.member[i].replica, 0,
-                      (struct paxos_message){.type = PAXOS_CONFIRM,
-                                             .ballot = px->ballot,
-                                             .seq = px->round,
-                                             .chosen = px->chosen});
+                       (struct paxos_message){.type = PAXOS_CONFIRM,
+                                              .ballot = px->ballot,
+                                              .seq = px->round,
+                                              .chosen = px->chosen});
     px->round_resend_at = t->now + px->opt.election_timeout_ns / 8;
 }
 
 static void round_close_if_confirmed(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    if (!px->round_open || paxos_count_votes(px, px->confirms) < paxos_quorum_prepare(&px->opt.config))
+    if (!px->round_open ||
+        paxos_count_votes(px, px->confirms) < paxos_quorum_prepare(&px->opt.config))
         return;
 
     px->round_open = false;
@@ -53,8 +54,8 @@ static void round_close_if_confirmed(struct step_ctx *t)
     if (px->round_seq > px->read_done) {
         px->read_done = px->round_seq;
         paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_READ_READY,
-                                           .seq = px->round_seq,
-                                           .position = px->round_position});
+                                            .seq = px->round_seq,
+                                            .position = px->round_position});
     }
     if (px->read_requested > px->read_done) read_start(t);
 }
@@ -94,20 +95,20 @@ void read_on_confirm(struct step_ctx *t, const struct paxos_message *m)
     if (m->ballot != px->promised) {
         if (m->ballot < px->promised)
             paxos_send(t, m->from, paxos_reply_lsn(px),
-                      (struct paxos_message){.type = PAXOS_NACK,
-                                             .ballot = m->ballot,
-                                             .promised = px->promised,
-                                             .position = px->chosen,
-                                             .chosen = px->chosen});
+                       (struct paxos_message){.type = PAXOS_NACK,
+                                              .ballot = m->ballot,
+                                              .promised = px->promised,
+                                              .position = px->chosen,
+                                              .chosen = px->chosen});
         return;
     }
     election_follow(t, m, m->ballot);
     paxos_send(t, m->from, paxos_reply_lsn(px),
-              (struct paxos_message){.type = PAXOS_CONFIRMED,
-                                     .ballot = m->ballot,
-                                     .seq = m->seq,
-                                     .chosen = px->chosen,
-                                     .mark = paxos_mark_for(px, m->from)});
+               (struct paxos_message){.type = PAXOS_CONFIRMED,
+                                      .ballot = m->ballot,
+                                      .seq = m->seq,
+                                      .chosen = px->chosen,
+                                      .mark = paxos_mark_for(px, m->from)});
     catchup_note_chosen(t, m->from, m->chosen, false);
 }
 

@@ -96,7 +96,8 @@ static struct bytes get_number(struct reader *r, uint8_t which, struct buf *plai
 static struct bytes get_compressed(struct reader *r, struct buf *plain, size_t max)
 {
     uint64_t packed = rdb_get_length(r), size = rdb_get_length(r);
-    if (r->bad || packed > reader_remaining(r) || size == 0 || size > max || size / LZF_FACTOR > packed)
+    if (r->bad || packed > reader_remaining(r) || size == 0 || size > max ||
+        size / LZF_FACTOR > packed)
         return bad(r);
     struct bytes in = reader_take(r, (size_t)packed);
     buf_clear(plain);
@@ -145,7 +146,8 @@ static bool put_compressed(struct buf *out, struct bytes s)
 {
     struct buf packed = {0};
     unsigned capacity = (unsigned)(s.size - s.size / 16 - 8);
-    unsigned size = lzf_compress(s.data, (unsigned)s.size, buf_reserve(&packed, capacity), capacity);
+    unsigned size =
+        lzf_compress(s.data, (unsigned)s.size, buf_reserve(&packed, capacity), capacity);
     packed.size = size;
     if (size) {
         buf_u8(out, COMPRESSED);

@@ -18,11 +18,11 @@
 
 #include "base/buf.h"
 
-#define RDB_VERSION       10           /* that we write: Redis 7.0 */
+#define RDB_VERSION           10           /* that we write: Redis 7.0 */
 #define RDB_VERSION_FIELD_TTL 12           /* the same, if fields of hashes expire: Redis 7.4 */
-#define RDB_VALKEY        80           /* from here on versions are Valkey's */
-#define RDB_STRING_MAX    (512u << 20) /* as Redis has it */
-#define RDB_ID            16           /* bytes of a stream's id where it is raw: big-endian */
+#define RDB_VALKEY            80           /* from here on versions are Valkey's */
+#define RDB_STRING_MAX        (512u << 20) /* as Redis has it */
+#define RDB_ID                16           /* bytes of a stream's id where it is raw: big-endian */
 
 enum rdb_type {
     RDB_STRING = 0,

@@ -14,8 +14,8 @@ struct rdb_pack rdb_pack_of(enum rdb_pack_kind kind, struct bytes s)
     if (kind == RDB_PACK_INTSET) {
         uint64_t count = reader_u32(&p.in);
         p.width = (uint8_t)size;
-        p.in.bad |=
-            (size != 2 && size != 4 && size != 8) || count * size != (uint64_t)reader_remaining(&p.in);
+        p.in.bad |= (size != 2 && size != 4 && size != 8) ||
+                    count * size != (uint64_t)reader_remaining(&p.in);
     }
     return p;
 }

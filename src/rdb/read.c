@@ -144,7 +144,8 @@ static bool get_pack(struct rdb_parse *p, enum rdb_pack_kind kind, struct rdb_pa
 {
     struct bytes s = rdb_get_string(&p->in, &p->pack);
     *pack = rdb_pack_of(kind, s);
-    return rdb_check_reader(p, &p->in, "a string of items") && rdb_check_reader(p, &pack->in, "its head");
+    return rdb_check_reader(p, &p->in, "a string of items") &&
+           rdb_check_reader(p, &pack->in, "its head");
 }
 
 static bool read_pack(struct rdb_parse *p, enum rdb_pack_kind kind)
@@ -521,7 +522,7 @@ static void parse_begin(struct rdb_parse *p, struct bytes in, struct rdb_reading
 static void parse_end(struct rdb_parse *p)
 {
     struct buf *all[] = {&p->args, &p->field_ttls, &p->vector,  &p->name,
-                         &p->pack,  p->plain,  p->plain + 1};
+                         &p->pack, p->plain,       p->plain + 1};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) buf_deinit(all[i]);
 }
 
@@ -581,7 +582,8 @@ bool rdb_read(struct bytes file, struct rdb_reading *to)
     if (!p.version) return false;
     while (good && code != RDB_OP_END) {
         code = reader_u8(&p.in);
-        good = rdb_check_reader(&p, &p.in, "the file") && (code == RDB_OP_END || read_record(&p, code));
+        good = rdb_check_reader(&p, &p.in, "the file") &&
+               (code == RDB_OP_END || read_record(&p, code));
     }
     if (good && reader_remaining(&p.in) != (p.version < CHECKED_FROM ? 0 : 8))
         good = rdb_fail(&p, "something else follows the dump");

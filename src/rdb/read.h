@@ -28,12 +28,12 @@ enum rdb_kind {
 };
 
 struct rdb_command {
-    uint8_t kind;       /* enum rdb_kind */
-    uint64_t database;  /* SELECT */
-    struct bytes key;   /* of functions: none */
-    uint32_t count;     /* of words; 0: this was all of the key */
+    uint8_t kind;      /* enum rdb_kind */
+    uint64_t database; /* SELECT */
+    struct bytes key;  /* of functions: none */
+    uint32_t count;    /* of words; 0: this was all of the key */
     struct bytes *arg; /* until take returns */
-    uint64_t at;        /* how much of the dump has been read */
+    uint64_t at;       /* how much of the dump has been read */
 };
 
 /* What the dump holds and commands do not say. */
@@ -48,8 +48,8 @@ struct rdb_reading {
     int64_t now_ms; /* what expired before is left out; 0: nothing is */
     bool (*on_command)(void *ctx, const struct rdb_command *c); /* false: to stop */
     void *ctx;
-    struct rdb_skipped skipped;      /* is set */
-    char error[RDB_ERROR_MAX]; /* is set */
+    struct rdb_skipped skipped; /* is set */
+    char error[RDB_ERROR_MAX];  /* is set */
 };
 
 /* Is it a dump, of a version that is known, and all there? Reads it once. */

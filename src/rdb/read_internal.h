@@ -24,8 +24,8 @@ struct rdb_parse {
     const char *command;
     struct buf args; /* blobs, behind verb and key */
     uint32_t count;
-    struct buf field_ttls;  /* of fields: ms, name; blobs */
-    struct buf vector; /* struct bytes */
+    struct buf field_ttls; /* of fields: ms, name; blobs */
+    struct buf vector;     /* struct bytes */
 
     struct buf name, plain[2], pack; /* strings that were compressed */
 };

@@ -28,7 +28,7 @@
 #include <string.h>
 
 #define WORK_PER_REPLICA 4
-#define CLIP_ROUNDS   16
+#define CLIP_ROUNDS      16
 
 /* ---- memory ---- */
 
@@ -48,7 +48,8 @@ size_t placement_scratch_size(size_t nodes, size_t groups)
 {
     size_t replicas = groups * PLACEMENT_REPLICAS_MAX, most = nodes > groups ? nodes : groups;
     return shares_size(nodes) + aligned_size(nodes + 1, sizeof(struct shares_zone)) +
-           4 * aligned_size(nodes, sizeof(uint16_t)) + aligned_size(groups, sizeof(struct plan_group)) +
+           4 * aligned_size(nodes, sizeof(uint16_t)) +
+           aligned_size(groups, sizeof(struct plan_group)) +
            aligned_size(replicas, sizeof(uint16_t)) + aligned_size(nodes, sizeof(uint32_t)) +
            2 * aligned_size(replicas, sizeof(uint32_t)) + aligned_size(most, sizeof(uint64_t)) +
            aligned_size(nodes, sizeof(bool));
@@ -139,7 +140,8 @@ static bool is_voter(const struct placement_group *g, uint16_t node)
 
 bool plan_replica_is_new(const struct plan *pl, uint32_t replica)
 {
-    return !is_voter(&pl->in->groups[plan_replica_group(replica)], node_at(pl, pl->replica_place[replica])->id);
+    return !is_voter(&pl->in->groups[plan_replica_group(replica)],
+                     node_at(pl, pl->replica_place[replica])->id);
 }
 
 static unsigned replicas_in_zone(const struct plan *pl, uint32_t g, uint16_t zone)
@@ -240,7 +242,8 @@ static uint8_t spread_for(const struct plan *pl, const struct spread *s, uint32_
         for (uint32_t i = 0; i < group->down; i++) {
             uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
             unsigned before = 0;
-            for (uint32_t j = 0; j < i; j++) before += pl->zone_of[pl->replica_place[plan_replica_of(g, j)]] == zone;
+            for (uint32_t j = 0; j < i; j++)
+                before += pl->zone_of[pl->replica_place[plan_replica_of(g, j)]] == zone;
             fits += pl->zone_active[zone] + before < most;
         }
         if (fits >= group->desired) return most;
@@ -267,7 +270,8 @@ static void add_voters(struct plan *pl, uint32_t g, enum placement_role role)
     struct plan_group *group = &pl->group[g];
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
-        if (role_of(pl, place) == role) pl->replica_place[plan_replica_of(g, group->count++)] = place;
+        if (role_of(pl, place) == role)
+            pl->replica_place[plan_replica_of(g, group->count++)] = place;
     }
 }
 
@@ -285,7 +289,9 @@ static void keep_group(struct plan *pl, const struct spread *s, uint32_t g)
     group->down = group->count;
     add_voters(pl, g, PLACEMENT_ACTIVE);
     for (uint32_t i = 0; i < group->count; i++)
-        for (uint32_t j = 0; j < i; j++) ASSERT(pl->replica_place[plan_replica_of(g, i)] != pl->replica_place[plan_replica_of(g, j)]);
+        for (uint32_t j = 0; j < i; j++)
+            ASSERT(pl->replica_place[plan_replica_of(g, i)] !=
+                   pl->replica_place[plan_replica_of(g, j)]);
     group->lost = now->count && !group->count && !group->draining;
     if (group->lost) return;
     size_t most = pl->active + group->down, wanted = pl->in->options.replicas;
@@ -347,7 +353,8 @@ static void compute_shares(struct plan *pl)
     for (size_t z = 0; z < pl->zone_count; z++) pl->zone[z].limit = spread;
     for (uint32_t g = 0; g < pl->group_count; g++)
         for (uint32_t i = 0; i < pl->group[g].down; i++) {
-            struct shares_zone *z = &pl->zone[pl->zone_of[pl->replica_place[plan_replica_of(g, i)]]];
+            struct shares_zone *z =
+                &pl->zone[pl->zone_of[pl->replica_place[plan_replica_of(g, i)]]];
             z->limit -= z->limit < pl->group[g].weight ? z->limit : pl->group[g].weight;
         }
     for (uint32_t p = 0; p < pl->place_count; p++)
@@ -364,7 +371,7 @@ bool plan_clip(uint64_t *weight, uint64_t largest)
 }
 
 void plan_compute_shares_and_clip(struct plan *pl, void (*shares)(struct plan *),
-                             bool (*clips)(struct plan_group *, uint64_t))
+                                  bool (*clips)(struct plan_group *, uint64_t))
 {
     bool clipped = true;
     for (int round = 0; clipped && round < CLIP_ROUNDS; round++) {
@@ -418,7 +425,8 @@ static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zo
         if (!better && crowd == best_crowd)
             better = leads != best_leads
                          ? best_leads
-                         : pl->shares.rank[p] > pl->shares.rank[pl->replica_place[plan_replica_of(g, best)]];
+                         : pl->shares.rank[p] >
+                               pl->shares.rank[pl->replica_place[plan_replica_of(g, best)]];
         if (!better) continue;
         best = i;
         best_crowd = crowd;
@@ -438,7 +446,8 @@ static void trim(struct plan *pl)
 {
     for (uint32_t g = 0; g < pl->group_count; g++) {
         struct plan_group *group = &pl->group[g];
-        while (group->count > group->desired) trim_replica(pl, g, replica_to_remove(pl, g, SHARES_NONE));
+        while (group->count > group->desired)
+            trim_replica(pl, g, replica_to_remove(pl, g, SHARES_NONE));
         for (uint32_t i = 0; i < group->count; i++) {
             uint16_t zone = pl->zone_of[pl->replica_place[plan_replica_of(g, i)]];
             if (replicas_in_zone(pl, g, zone) <= group->spread) continue;
@@ -602,7 +611,8 @@ static void summarize_group(struct plan *pl, uint32_t g)
     struct placement_summary *sum = pl->sum;
     bool crowded = false;
     for (uint32_t i = 0; i < group->count; i++) {
-        crowded |= replicas_in_zone(pl, g, pl->zone_of[pl->replica_place[plan_replica_of(g, i)]]) > 1;
+        crowded |=
+            replicas_in_zone(pl, g, pl->zone_of[pl->replica_place[plan_replica_of(g, i)]]) > 1;
         if (!pl->in->groups[g].count || !plan_replica_is_new(pl, plan_replica_of(g, i))) continue;
         sum->replicas_moved++;
         sum->size_moved += pl->in->groups[g].size;
@@ -642,7 +652,8 @@ static void write_kept(struct plan *pl, uint32_t g, struct placement_target *t)
     for (size_t i = 0; i < now->count; i++) {
         uint16_t place = place_of_node(pl, now->node[i]);
         bool kept = leader_stays && now->node[i] == now->leader;
-        for (uint32_t j = 0; j < group->count; j++) kept |= pl->replica_place[plan_replica_of(g, j)] == place;
+        for (uint32_t j = 0; j < group->count; j++)
+            kept |= pl->replica_place[plan_replica_of(g, j)] == place;
         if (!kept && missing && role_of(pl, place) == PLACEMENT_DRAINING) {
             kept = true;
             missing--;
@@ -654,7 +665,8 @@ static void write_kept(struct plan *pl, uint32_t g, struct placement_target *t)
 static uint16_t leader_of(const struct plan *pl, uint32_t g, const struct placement_target *t)
 {
     const struct plan_group *group = &pl->group[g];
-    if (group->leader < group->count) return node_at(pl, pl->replica_place[plan_replica_of(g, group->leader)])->id;
+    if (group->leader < group->count)
+        return node_at(pl, pl->replica_place[plan_replica_of(g, group->leader)])->id;
     uint16_t found = 0; /* only leaving voters can lead: the present one, else the first */
     for (unsigned i = t->count; i-- > 0;)
         if (role_of(pl, place_of_node(pl, t->node[i])) == PLACEMENT_DRAINING) found = t->node[i];

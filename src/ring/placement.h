@@ -61,10 +61,10 @@
 #define PLACEMENT_WEIGHT_ALL   ((uint64_t)1 << 38)
 
 enum placement_role {
-    PLACEMENT_ACTIVE,  /* may have and get replicas */
+    PLACEMENT_ACTIVE,   /* may have and get replicas */
     PLACEMENT_DRAINING, /* draining: loses all it has */
-    PLACEMENT_DEAD,   /* gone past its grace time: its replicas are rebuilt elsewhere */
-    PLACEMENT_DOWN,  /* down, within grace: keeps what it has, gets nothing, leads nothing */
+    PLACEMENT_DEAD,     /* gone past its grace time: its replicas are rebuilt elsewhere */
+    PLACEMENT_DOWN,     /* down, within grace: keeps what it has, gets nothing, leads nothing */
 };
 
 struct placement_node {
@@ -126,14 +126,15 @@ struct placement_summary {
     uint32_t imbalance_before, imbalance_after;
     uint32_t leader_imbalance_before, leader_imbalance_after;
     /* Why nothing better is possible where it is. */
-    size_t groups_under_replicated;   /* fewer replicas than wanted: too few holding nodes (R3) */
+    size_t groups_under_replicated; /* fewer replicas than wanted: too few holding nodes (R3) */
     size_t groups_crowded; /* two replicas in one zone: fewer zones than replicas, or KEEPS (R4) */
-    size_t groups_drain_blocked;    /* a leaving voter stays: no holding node can take its place (R2) */
-    size_t groups_lost;    /* every voter is DEAD: left as it is, for there is nothing to copy */
-    size_t groups_heavy;   /* weigh more than a node's share: should split */
-    size_t nodes_stuck;    /* beyond tolerance, and no move nor exchange with another node helps */
-    bool leaders_capped;     /* more leaders would have changed, but for the quarter (R7) */
-    bool work_exhausted;        /* the bound on work was met: plan again */
+    size_t
+        groups_drain_blocked; /* a leaving voter stays: no holding node can take its place (R2) */
+    size_t groups_lost;       /* every voter is DEAD: left as it is, for there is nothing to copy */
+    size_t groups_heavy;      /* weigh more than a node's share: should split */
+    size_t nodes_stuck;  /* beyond tolerance, and no move nor exchange with another node helps */
+    bool leaders_capped; /* more leaders would have changed, but for the quarter (R7) */
+    bool work_exhausted; /* the bound on work was met: plan again */
 };
 
 /* Bytes of scratch memory that a call for so many nodes and groups needs. */

@@ -49,7 +49,7 @@ enum plan_verdict plan_verdict(const struct plan *pl, uint16_t subject,
 }
 
 struct plan_outcome plan_evaluate_shift(const struct plan *pl, uint16_t subject, uint16_t partner,
-                               uint64_t weight)
+                                        uint64_t weight)
 {
     const struct shares *l = &pl->shares;
     bool gives = plan_is_over(pl, subject);
@@ -66,10 +66,10 @@ struct plan_outcome plan_evaluate_shift(const struct plan *pl, uint16_t subject,
 
 struct step {
     struct plan_outcome outcome;
-    uint64_t copied;     /* weight of voters that it moves */
-    bool leads;          /* the seat that moves is the leader's now */
+    uint64_t copied;        /* weight of voters that it moves */
+    bool leads;             /* the seat that moves is the leader's now */
     uint32_t replica, back; /* the seat that moves; the one it is exchanged for, or SEAT_NONE */
-    uint16_t to;         /* where seat goes; back goes where seat was */
+    uint16_t to;            /* where seat goes; back goes where seat was */
 };
 
 static bool step_is_better(const struct plan *pl, const struct step *a, const struct step *b)
@@ -139,10 +139,12 @@ static void consider_exchange(const struct plan *pl, uint16_t subject, uint16_t 
         for (uint32_t b = pl->head[to]; b != PLAN_REPLICA_NONE; b = pl->next[b]) {
             if (weight_of(pl, b) >= weight_of(pl, s)) continue;
             struct step step = {.replica = s, .back = b, .to = to};
-            step.outcome = plan_evaluate_shift(pl, subject, partner, weight_of(pl, s) - weight_of(pl, b));
+            step.outcome =
+                plan_evaluate_shift(pl, subject, partner, weight_of(pl, s) - weight_of(pl, b));
             if (step.outcome.verdict == PLAN_WORSE) continue;
             step.copied = copied_of(pl, s) + copied_of(pl, b);
-            if ((weight_of(pl, s) - weight_of(pl, b)) * EXCHANGE_COPY_FACTOR_MAX < step.copied) continue;
+            if ((weight_of(pl, s) - weight_of(pl, b)) * EXCHANGE_COPY_FACTOR_MAX < step.copied)
+                continue;
             step.leads = leads_now(pl, s) || leads_now(pl, b);
             if (step_is_better(pl, &step, best) && may_move(pl, b) && may_go(pl, b, from))
                 *best = step;
@@ -166,8 +168,7 @@ static void try_partners(struct plan *pl, uint16_t subject, uint32_t first, uint
     while (count < PARTNERS_MAX && best->outcome.verdict != PLAN_GOOD) {
         uint16_t partner = over ? shares_lowest(l, first, end) : shares_highest(l, first, end);
         if (partner == SHARES_NONE) break;
-        if (over ? l->fill[partner] >= l->fill[subject]
-                 : l->fill[partner] <= l->fill[subject])
+        if (over ? l->fill[partner] >= l->fill[subject] : l->fill[partner] <= l->fill[subject])
             break;
         consider(pl, subject, partner, best);
         shares_hide(l, partner);
@@ -214,8 +215,8 @@ static bool rebalance_replicas(struct plan *pl, uint16_t place)
 
 /* ---- for replicas and leaders alike ---- */
 
-static void rebalance_place(struct plan *pl, uint16_t place, bool (*rebalance)(struct plan *, uint16_t),
-                       bool *progress)
+static void rebalance_place(struct plan *pl, uint16_t place,
+                            bool (*rebalance)(struct plan *, uint16_t), bool *progress)
 {
     if (!plan_node_is_active(pl, place)) return;
     if (deviation(pl, place) > pl->tolerance) pl->rebalancing[place] = true;
@@ -232,12 +233,14 @@ void plan_rebalance_all(struct plan *pl, bool (*rebalance)(struct plan *, uint16
     bool progress = true;
     while (progress && pl->work) {
         progress = false;
-        for (uint32_t p = 0; p < pl->place_count; p++) rebalance_place(pl, (uint16_t)p, rebalance, &progress);
+        for (uint32_t p = 0; p < pl->place_count; p++)
+            rebalance_place(pl, (uint16_t)p, rebalance, &progress);
     }
     pl->sum->work_exhausted |= pl->work == 0;
     *stuck = 0;
     for (uint32_t p = 0; p < pl->place_count; p++)
-        *stuck += plan_node_is_active(pl, (uint16_t)p) && deviation(pl, (uint16_t)p) > pl->tolerance;
+        *stuck +=
+            plan_node_is_active(pl, (uint16_t)p) && deviation(pl, (uint16_t)p) > pl->tolerance;
 }
 
 void plan_balance(struct plan *pl)

@@ -21,13 +21,13 @@ static inline uint32_t plan_replica_group(uint32_t replica)
 /* A group as planned so far: on holding nodes and nodes that keep. */
 struct plan_group {
     uint64_t weight;
-    uint64_t leader_weight;   /* what leading it weighs */
-    uint8_t count;   /* of its seats */
-    uint8_t desired;    /* seats it shall have (R3) */
-    uint8_t spread;  /* at most so many in one zone (R4) */
-    uint8_t down;   /* seats on nodes that are down; they come first */
-    uint8_t draining; /* voters on leaving nodes now */
-    uint8_t leader;  /* index of the leading seat; want: none */
+    uint64_t leader_weight; /* what leading it weighs */
+    uint8_t count;          /* of its seats */
+    uint8_t desired;        /* seats it shall have (R3) */
+    uint8_t spread;         /* at most so many in one zone (R4) */
+    uint8_t down;           /* seats on nodes that are down; they come first */
+    uint8_t draining;       /* voters on leaving nodes now */
+    uint8_t leader;         /* index of the leading seat; want: none */
     bool lost, heavy;
 };
 
@@ -37,23 +37,23 @@ struct plan {
     uint32_t group_count;
     uint16_t place_count;
     size_t zone_count, active, active_zones;
-    size_t witnesses;                     /* holding witness nodes */
-    uint64_t tolerance, goal;             /* deviations, in units of LEVEL_ONE */
-    size_t work;                          /* steps that balancing may yet take */
+    size_t witnesses;                           /* holding witness nodes */
+    uint64_t tolerance, goal;                   /* deviations, in units of LEVEL_ONE */
+    size_t work;                                /* steps that balancing may yet take */
     size_t leaders_changed, leader_changes_max; /* of known leaders; R7 */
 
     struct shares shares;
     struct shares_zone *zone;
-    uint16_t *zone_of;      /* by place */
+    uint16_t *zone_of;     /* by place */
     uint16_t *zone_active; /* by zone: how many of its nodes hold */
-    uint16_t *node_of;      /* by place: index in in->nodes */
-    uint16_t *place_of;     /* by index in in->nodes */
+    uint16_t *node_of;     /* by place: index in in->nodes */
+    uint16_t *place_of;    /* by index in in->nodes */
     struct plan_group *group;
     uint16_t *replica_place; /* by seat: its place */
     /* The seats of a place, as a list. */
     uint32_t *head, *next, *prev;
-    uint64_t *sorted; /* keys being sorted; one a group or a node */
-    bool *rebalancing;     /* by place: off by more than the tolerance, to be brought to the goal */
+    uint64_t *sorted;  /* keys being sorted; one a group or a node */
+    bool *rebalancing; /* by place: off by more than the tolerance, to be brought to the goal */
 };
 
 /* Ascending; heap sort. */
@@ -79,7 +79,7 @@ enum plan_verdict plan_verdict(const struct plan *pl, uint16_t subject,
 /* `weight` goes between the place to be mended and one partner, away from the place if that is too
  * full. */
 struct plan_outcome plan_evaluate_shift(const struct plan *pl, uint16_t subject, uint16_t partner,
-                               uint64_t weight);
+                                        uint64_t weight);
 /* Too full, rather than too empty. */
 bool plan_is_over(const struct plan *pl, uint16_t place);
 bool plan_node_is_active(const struct plan *pl, uint16_t place);
@@ -87,7 +87,7 @@ bool plan_node_is_active(const struct plan *pl, uint16_t place);
  * smaller in turn, by ever less. `clips` clips one group's weight (with plan_clip) and says if it
  * did. */
 void plan_compute_shares_and_clip(struct plan *pl, void (*shares)(struct plan *),
-                             bool (*clips)(struct plan_group *, uint64_t));
+                                  bool (*clips)(struct plan_group *, uint64_t));
 bool plan_clip(uint64_t *weight, uint64_t largest);
 /* The seat is not one of the group's voters now. */
 bool plan_replica_is_new(const struct plan *pl, uint32_t replica);
@@ -102,7 +102,8 @@ void plan_unlink(struct plan *pl, uint32_t replica);
 /* Brings every place that is off by more than the tolerance to the goal, or as near as `mend`
  * can: mend makes one step for a place and says whether it could. Places for which it can not are
  * counted in *stuck. */
-void plan_rebalance_all(struct plan *pl, bool (*rebalance)(struct plan *pl, uint16_t place), size_t *stuck);
+void plan_rebalance_all(struct plan *pl, bool (*rebalance)(struct plan *pl, uint16_t place),
+                        size_t *stuck);
 /* The largest deviation of a holding node, in per mille. */
 uint32_t plan_imbalance(const struct plan *pl);
 

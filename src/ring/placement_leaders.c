@@ -10,7 +10,8 @@
 static uint16_t place_of_leader(const struct plan *pl, uint32_t g)
 {
     const struct plan_group *group = &pl->group[g];
-    return group->leader < group->count ? pl->replica_place[plan_replica_of(g, group->leader)] : SHARES_NONE;
+    return group->leader < group->count ? pl->replica_place[plan_replica_of(g, group->leader)]
+                                        : SHARES_NONE;
 }
 
 static uint16_t node_id(const struct plan *pl, uint16_t place)
@@ -97,7 +98,8 @@ static void offer(struct plan *pl, const struct change *c, struct change *best)
         return;
     int cost = cost_of(pl, c->group, c->index);
     if (c->second != NO_GROUP) cost += cost_of(pl, c->second, c->second_index);
-    if (cost > (int)pl->leader_changes_max) return; /* of few groups a quarter never has room for two */
+    if (cost > (int)pl->leader_changes_max)
+        return; /* of few groups a quarter never has room for two */
     if (cost > 0 && pl->leaders_changed + (size_t)cost > pl->leader_changes_max)
         pl->sum->leaders_capped = true;
     else
@@ -109,7 +111,7 @@ struct walk {
     uint16_t place;
     bool gives;
     uint32_t replica, index; /* of the way that next_way found: where the leader would sit */
-    uint16_t other;       /* the place at the other end */
+    uint16_t other;          /* the place at the other end */
 };
 
 static struct walk walk_of(const struct plan *pl, uint16_t place, bool gives)
@@ -127,8 +129,10 @@ static bool next_candidate(const struct plan *pl, struct walk *w, uint32_t *i)
             w->index = w->gives ? (*i)++ : index;
             if (!w->gives) *i = group->count;
             if (w->index < group->down || w->index == group->leader) continue;
-            w->other = w->gives ? pl->replica_place[plan_replica_of(plan_replica_group(w->replica), w->index)]
-                                : place_of_leader(pl, plan_replica_group(w->replica));
+            w->other =
+                w->gives
+                    ? pl->replica_place[plan_replica_of(plan_replica_group(w->replica), w->index)]
+                    : place_of_leader(pl, plan_replica_group(w->replica));
             return true;
         }
     }
@@ -147,7 +151,8 @@ static void find_single(struct plan *pl, uint16_t place, struct change *best)
     uint32_t examined = 0;
     for (uint32_t i = 0; next_candidate(pl, &w, &i);) {
         if (examined++ >= SINGLES_MAX && best->outcome.verdict == PLAN_GOOD) return;
-        struct change c = {.group = plan_replica_group(w.replica), .index = w.index, .second = NO_GROUP};
+        struct change c = {
+            .group = plan_replica_group(w.replica), .index = w.index, .second = NO_GROUP};
         c.outcome = plan_evaluate_shift(pl, place, w.other, pl->group[c.group].leader_weight);
         offer(pl, &c, best);
     }
@@ -156,7 +161,7 @@ static void find_single(struct plan *pl, uint16_t place, struct change *best)
 /* What a chain does to its three places: `place` gives (or gets) `first`, the middle hands on
  * `second` in the same direction, and the end gets (or gives) that. */
 static struct plan_outcome evaluate_chain(const struct plan *pl, uint16_t place, uint16_t middle,
-                                       uint16_t end, uint64_t first, uint64_t second)
+                                          uint16_t end, uint64_t first, uint64_t second)
 {
     const struct shares *l = &pl->shares;
     bool gives = plan_is_over(pl, place);
@@ -191,8 +196,9 @@ static void find_chain(struct plan *pl, uint16_t place, struct change *best)
             c.second = plan_replica_group(v.replica);
             c.second_index = v.index;
             if (c.second == c.group || v.other == place) continue;
-            c.outcome = evaluate_chain(pl, place, w.other, v.other, pl->group[c.group].leader_weight,
-                                    pl->group[c.second].leader_weight);
+            c.outcome =
+                evaluate_chain(pl, place, w.other, v.other, pl->group[c.group].leader_weight,
+                               pl->group[c.second].leader_weight);
             offer(pl, &c, best);
         }
     }
@@ -238,7 +244,8 @@ static void assign_leader(struct plan *pl, uint32_t g)
     const struct plan_group *group = &pl->group[g];
     uint32_t best = group->down;
     for (uint32_t i = best + 1; i < group->count; i++) {
-        uint16_t a = pl->replica_place[plan_replica_of(g, i)], b = pl->replica_place[plan_replica_of(g, best)];
+        uint16_t a = pl->replica_place[plan_replica_of(g, i)],
+                 b = pl->replica_place[plan_replica_of(g, best)];
         if (shares_lower(&pl->shares, a, b) == a) best = i;
     }
     set_leader(pl, g, best);

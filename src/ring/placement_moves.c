@@ -89,8 +89,10 @@ static void occupy(struct moves *m, uint16_t id)
 static uint16_t drop_of(const struct placement_input *in, const struct placement_group *g,
                         const struct placement_target *t)
 {
-    static const uint8_t order[] = {
-        [PLACEMENT_DEAD] = 8, [PLACEMENT_DOWN] = 6, [PLACEMENT_DRAINING] = 4, [PLACEMENT_ACTIVE] = 2};
+    static const uint8_t order[] = {[PLACEMENT_DEAD] = 8,
+                                    [PLACEMENT_DOWN] = 6,
+                                    [PLACEMENT_DRAINING] = 4,
+                                    [PLACEMENT_ACTIVE] = 2};
     uint16_t best = 0;
     int best_value = -1;
     for (size_t i = 0; i < g->count; i++) {

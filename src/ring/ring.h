@@ -1,6 +1,6 @@
 /* The cluster map: which nodes there are, which groups, and who holds what. Group 0 keeps it as
- * rows among its own data (shard/key_layout.h, KEYS_SYSTEM), so that it is replicated, snapshotted and
- * moved like any state; every node holds a copy and learns newer rows from its peers
+ * rows among its own data (shard/key_layout.h, KEYS_SYSTEM), so that it is replicated, snapshotted
+ * and moved like any state; every node holds a copy and learns newer rows from its peers
  * (node/cluster/map_sync.c). Pure.
  *
  * Each row carries the epoch of its last change; the settings row carries the highest. Whoever has
@@ -17,9 +17,9 @@
 
 #define RING_NODES_MAX                                                                             \
     63 /* node ids are 1 to this (one bit each in a word; lease.h has the same) */
-#define RING_GROUPS_MAX 16384
-#define RING_ADDRESS_BYTES    64
-#define RING_ZONE_BYTES       32
+#define RING_GROUPS_MAX    16384
+#define RING_ADDRESS_BYTES 64
+#define RING_ZONE_BYTES    32
 
 /* Versions live together by the cluster's level: what is new on the wire, in the log or on disk is
  * used only from the level on that brought it, which rises once every node says that it can, and
@@ -46,11 +46,12 @@ struct ring_node {
     uint64_t disk;     /* of its data directory; 0: not known yet */
     uint64_t epoch;    /* of this row */
     int64_t since_ms;  /* of the state, in group 0's time */
-    char peer[RING_ADDRESS_BYTES], client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES], zone[RING_ZONE_BYTES];
+    char peer[RING_ADDRESS_BYTES], client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES],
+        zone[RING_ZONE_BYTES];
 };
 
 enum ring_group_state {
-    RING_GROUP_FREE, /* no such group, or merged away */
+    RING_GROUP_FREE,     /* no such group, or merged away */
     RING_GROUP_CREATING, /* its id is given out, its parent is to split */
     RING_GROUP_SERVING,
 };
@@ -79,11 +80,11 @@ struct ring_settings {
     uint32_t next_group; /* the lowest group id never given out */
     uint16_t next_node;
     uint8_t cluster_version;
-    uint16_t events;     /* notify-keyspace-events (redis/command/notify.h) */
-    uint32_t dead_node_timeout_ms;   /* DOWN for longer is GONE */
-    uint32_t moves_max;  /* groups that change members at once */
-    uint64_t split_keys; /* a group with more keys than this is split; 0: never */
-    uint64_t split_ops;  /* or one that does more commands a second than this; 0: never */
+    uint16_t events;               /* notify-keyspace-events (redis/command/notify.h) */
+    uint32_t dead_node_timeout_ms; /* DOWN for longer is GONE */
+    uint32_t moves_max;            /* groups that change members at once */
+    uint64_t split_keys;           /* a group with more keys than this is split; 0: never */
+    uint64_t split_ops;            /* or one that does more commands a second than this; 0: never */
     uint64_t merge_keys; /* two neighbours that have fewer keys together are merged; 0: never */
 };
 

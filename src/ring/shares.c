@@ -87,7 +87,7 @@ static uint64_t mark_for(const struct shares *l, const struct shares_zone *zones
 }
 
 void shares_compute_targets(struct shares *l, const struct shares_zone *zones, size_t zone_count,
-                      uint64_t total)
+                            uint64_t total)
 {
     ASSERT(total < SHARES_LOAD_MAX);
     uint32_t scale = 1;

@@ -16,19 +16,19 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SHARES_FILL_ONE   ((uint64_t)1 << 20)
-#define SHARES_NONE UINT16_MAX
+#define SHARES_FILL_ONE ((uint64_t)1 << 20)
+#define SHARES_NONE     UINT16_MAX
 
 /* Loads, and their sums over all nodes, stay below this. */
 #define SHARES_LOAD_MAX ((uint64_t)1 << 43)
 
 struct shares {
     uint16_t count;
-    uint32_t width;                         /* leaves of the tree: a power of two */
+    uint32_t width;                        /* leaves of the tree: a power of two */
     uint64_t *load, *target, *fill, *rank; /* by place; rank: level, with ties broken */
-    uint64_t *limit;                        /* the most a place can ever hold */
-    uint32_t *capacity;                     /* 0: not a holding node; in no answer */
-    uint16_t *low, *high;                   /* the tree; LEVELS_NONE where a range is empty */
+    uint64_t *limit;                       /* the most a place can ever hold */
+    uint32_t *capacity;                    /* 0: not a holding node; in no answer */
+    uint16_t *low, *high;                  /* the tree; LEVELS_NONE where a range is empty */
 };
 
 /* A zone: places first to end - 1, and the most they may hold together. */
@@ -44,7 +44,7 @@ void shares_init(struct shares *l, size_t count, void *memory);
 /* Sets the targets: `total` shared out by capacity, but no place above its limit and no zone above
  * its own; what those cannot take, the others share ("water filling"). */
 void shares_compute_targets(struct shares *l, const struct shares_zone *zones, size_t zone_count,
-                      uint64_t total);
+                            uint64_t total);
 /* Computes level and tree anew from load and target of all. */
 void shares_rebuild(struct shares *l);
 /* Changes one load. */

@@ -94,7 +94,7 @@ static void touch_key(void *ctx, struct bytes key)
 
 /* What a node answers by itself, and a script may ask. */
 static void run_local(struct script_engine *e, const struct command *c, const struct cmd_args *a,
-                         struct reply *out)
+                      struct reply *out)
 {
     int64_t ms = e->view->now_ms;
     switch (c->kind) {
@@ -159,8 +159,9 @@ static int call(lua_State *L, bool raise)
     struct reply out = {&e->reply, e->version};
     engine_charge(e, L, 20);
     buf_clear(&e->reply);
-    struct admission gate = {ADMISSION_SCRIPT, .read_only = e->read_only, .cluster_version = e->view->cluster_version,
-                        .user = e->view->user, .db = e->view->db};
+    struct admission gate = {ADMISSION_SCRIPT, .read_only = e->read_only,
+                             .cluster_version = e->view->cluster_version, .user = e->view->user,
+                             .db = e->view->db};
     if (admission_check(&gate, c, &a, &out) && command_check_keys(c, &a, &out))
         c->fn ? run_command(e, L, c, &a) : run_local(e, c, &a, &out);
     lua_settop(L, 0); /* the arguments may be as many as a stack takes */
@@ -254,7 +255,8 @@ static int api_acl_check(lua_State *L)
     if (!c || !command_arity_fits(c, &a))
         return api_error(L, "ERR Invalid command passed to redis.acl_check_cmd()");
     engine_charge(e, L, 20);
-    lua_pushboolean(L, !e->view->user || !user_check_command(e->view->user, c, &a, e->view->db).kind);
+    lua_pushboolean(L,
+                    !e->view->user || !user_check_command(e->view->user, c, &a, e->view->db).kind);
     return 1;
 }
 

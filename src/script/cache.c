@@ -79,12 +79,11 @@ static bool push_text(lua_State *L, struct buf *text)
 }
 
 /* Its first line is what it says of itself, not Lua; errors name lines as they are in the whole. */
-static bool split_head(struct script_engine *e, lua_State *L, struct chunk *c,
-                       struct shebang *head)
+static bool split_head(struct script_engine *e, lua_State *L, struct chunk *c, struct shebang *head)
 {
     buf_clear(&e->text);
     bool ok = c->kind == CHUNK_SCRIPT ? shebang_parse_script(c->code, head, &e->text)
-                                        : shebang_parse_library(c->code, head, &e->text);
+                                      : shebang_parse_library(c->code, head, &e->text);
     return ok || push_text(L, &e->text);
 }
 

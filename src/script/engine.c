@@ -7,7 +7,7 @@
 #define STRIDE_BYTES                                                                               \
     (32u << 20)           /* ... and what they may go through, if each takes the largest value */
 #define PARSE_BYTES 1024u /* of text between two looks */
-#define GARBAGE_MAX        (8u << 20) /* bytes of garbage that a run may leave */
+#define GARBAGE_MAX (8u << 20) /* bytes of garbage that a run may leave */
 #define ERR_NO_LUA  "ERR the Lua library of this node makes no state; scripts are not run here"
 
 #define SHARED_TIME_LIMITS 2  /* times limits.time_ns, for all the code of one evaluation */
@@ -49,7 +49,8 @@ static bool charge_steps(struct script_engine *e, uint64_t steps)
     e->steps += steps;
     if (e->stop_reason || e->steps < e->check_at) return !e->stop_reason;
     e->check_at = e->steps + e->stride;
-    if (e->steps > e->limits.steps || (e->key_discovery.active && e->steps > e->key_discovery.step_deadline))
+    if (e->steps > e->limits.steps ||
+        (e->key_discovery.active && e->steps > e->key_discovery.step_deadline))
         e->stop_reason = STOP_STEPS;
     else if (e->host.now && e->host.now(e->host.ctx) - e->began > e->limits.time_ns)
         e->stop_reason = STOP_TIME;

@@ -1,12 +1,13 @@
-/* Runs Lua scripts and functions (docs/concepts/scripts.md): one Lua 5.1 state, which a node owns and hands
- * to its views as a struct script_runner. A run is a pure function of view and arguments: it may be
- * thrown away at any call that misses and be made again from the start, so nothing of a run is seen
- * by the next one, and nothing of it stays but compiled code.
+/* Runs Lua scripts and functions (docs/concepts/scripts.md): one Lua 5.1 state, which a node owns
+ * and hands to its views as a struct script_runner. A run is a pure function of view and arguments:
+ * it may be thrown away at any call that misses and be made again from the start, so nothing of a
+ * run is seen by the next one, and nothing of it stays but compiled code.
  *
  * INV-SCRIPT-1: what a script can reach is as it was before the run, whatever the run before did.
  * INV-SCRIPT-2: a run that must end (a view that missed, a limit) ends: nothing in Lua catches it.
  * INV-SCRIPT-3: a run that ends by an error leaves no effects in the view.
- * INV-SCRIPT-4: a run that was given a guess for a reply (key_discovery.c) ends with a view that missed.
+ * INV-SCRIPT-4: a run that was given a guess for a reply (key_discovery.c) ends with a view that
+ * missed.
  *
  * Threading: the reactor's. */
 #ifndef SYNOD_SCRIPT_ENGINE_H

@@ -43,7 +43,7 @@ struct chunk {        /* code that was met */
     int ref;           /* compiled, in Lua's registry; LUA_NOREF: not yet */
     uint8_t flags;     /* enum script_flag; once compiled */
     bool declared;     /* it says what it does, by its flags */
-    bool cross_group;       /* it comes to keys of other groups */
+    bool cross_group;  /* it comes to keys of other groups */
 };
 
 /* Of cjson. */
@@ -55,9 +55,9 @@ struct json_options {
 
 #define KEY_DISCOVERY_SAMPLES 16
 struct key_discovery {
-    bool active;                  /* the run is one */
-    uint32_t commands;        /* that were really done */
-    uint32_t guesses;         /* the view's, at the last guess */
+    bool active;                         /* the run is one */
+    uint32_t commands;                   /* that were really done */
+    uint32_t guesses;                    /* the view's, at the last guess */
     uint64_t step_budget, step_deadline; /* steps that it has for a new key; at which it ends */
     uint32_t samples;
     struct {
@@ -86,9 +86,9 @@ struct script_engine {
     const struct script_call *call;
     struct reply *out;
     size_t out_max;
-    uint8_t stop_reason;     /* enum ending */
-    lua_State *running; /* `lua`, or a coroutine */
-    uint32_t stride;    /* steps between two looks at the limits */
+    uint8_t stop_reason; /* enum ending */
+    lua_State *running;  /* `lua`, or a coroutine */
+    uint32_t stride;     /* steps between two looks at the limits */
     bool read_only, loading;
     uint8_t version; /* of RESP, by redis.setresp */
     uint64_t steps, check_at, began;
@@ -151,8 +151,9 @@ void api_push(lua_State *L); /* the table `redis` */
 int api_error(lua_State *L, const char *text);
 
 /* key_discovery.c */
-void key_discovery_begin(struct key_discovery *s);                                             /* with each run */
-void key_discovery_record_reply(struct key_discovery *s, const struct command *c, struct bytes reply); /* it was done */
+void key_discovery_begin(struct key_discovery *s); /* with each run */
+void key_discovery_record_reply(struct key_discovery *s, const struct command *c,
+                                struct bytes reply); /* it was done */
 /* The view has missed as the command's keys were announced. True: the run goes on all the same,
  * with the reply in e->reply. */
 bool key_discovery_guess(struct script_engine *e, const struct command *c);

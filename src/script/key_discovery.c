@@ -9,8 +9,8 @@
  * when it finds none for a while, as one does whose keys follow from the values that it lacks. */
 #include "script/internal.h"
 
-#define SAMPLE_BYTES (16u << 10)
-#define STEP_BUDGET_FACTOR     16 /* times the steps between two commands so far, without a new key */
+#define SAMPLE_BYTES       (16u << 10)
+#define STEP_BUDGET_FACTOR 16 /* times the steps between two commands so far, without a new key */
 
 void key_discovery_begin(struct key_discovery *s)
 {
@@ -31,7 +31,8 @@ static uint32_t sample_of(const struct key_discovery *s, const struct command *c
     return i;
 }
 
-void key_discovery_record_reply(struct key_discovery *s, const struct command *c, struct bytes reply)
+void key_discovery_record_reply(struct key_discovery *s, const struct command *c,
+                                struct bytes reply)
 {
     uint32_t i = sample_of(s, c);
     s->commands++;

@@ -98,7 +98,7 @@ static bool single(struct matcher *m, const uint8_t *s, const uint8_t *p, const 
 /* ---- items ---- */
 
 static const uint8_t *match_greedy(struct matcher *m, const uint8_t *s, const uint8_t *p,
-                              const uint8_t *end)
+                                   const uint8_t *end)
 {
     ptrdiff_t count = 0;
     while (single(m, s + count, p, end)) count++;
@@ -110,7 +110,7 @@ static const uint8_t *match_greedy(struct matcher *m, const uint8_t *s, const ui
 }
 
 static const uint8_t *match_lazy(struct matcher *m, const uint8_t *s, const uint8_t *p,
-                               const uint8_t *end)
+                                 const uint8_t *end)
 {
     for (;; s++) {
         const uint8_t *to = match_here(m, s, end + 1);

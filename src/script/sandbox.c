@@ -191,8 +191,8 @@ void sandbox_make(struct script_engine *e, lua_State *L)
     static const struct {
         const char *name;
         void (*push)(lua_State *L);
-    } library[] = {{"string", string_push},       {"table", table_push}, {"math", math_push},
-                   {"coroutine", coroutine_push}, {"redis", api_push},   {"cjson", json_push},
+    } library[] = {{"string", string_push},       {"table", table_push},   {"math", math_push},
+                   {"coroutine", coroutine_push}, {"redis", api_push},     {"cjson", json_push},
                    {"cmsgpack", msgpack_push},    {"struct", struct_push}, {"bit", bit_push}};
     for (size_t i = 0; i < sizeof open / sizeof *open; i++)
         lua_pushcfunction(L, open[i]), lua_call(L, 0, 0);

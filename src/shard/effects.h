@@ -37,8 +37,8 @@ struct effect {
     uint32_t group;
     uint64_t sealed; /* MERGE: where the other group was sealed; SEAL: 1, or 0 to open it again */
     bool dense_ids;  /* MERGE: the merged group skips no more object ids than it must */
-    uint64_t snapshot_id;    /* SNAP */
-    uint64_t ttl_ms; /* SNAP; 0: what was kept for it is let go of */
+    uint64_t snapshot_id; /* SNAP */
+    uint64_t ttl_ms;      /* SNAP; 0: what was kept for it is let go of */
     int64_t delta;
     struct bytes key, value; /* TRASH: key is the prefix; SPLIT: value is the configuration */
 };

@@ -16,7 +16,8 @@ static struct key_counts_db *db_at(struct key_counts *t, uint8_t db)
     return &t->db[db];
 }
 
-void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta, bool was_pending)
+void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta,
+                    bool was_pending)
 {
     struct key_counts_db *d = db_at(t, db);
     ASSERT(slot >= t->slot_lo && slot < t->slot_hi);
@@ -70,7 +71,8 @@ void key_counts_encode(const struct key_counts *t, uint16_t lo, uint16_t hi, str
         size_t before = out->size;
         for (uint16_t slot = lo; t->db[db].slot && slot < hi; slot++) {
             int64_t keys = t->db[db].slot[slot - t->slot_lo];
-            if (keys > 0) shard_record_encode_count(out, (struct shard_slot_count){slot, db, (uint64_t)keys});
+            if (keys > 0)
+                shard_record_encode_count(out, (struct shard_slot_count){slot, db, (uint64_t)keys});
         }
         if (db && db + 1 == t->dbs && out->size == before)
             shard_record_encode_count(out, (struct shard_slot_count){lo, db, 0});

@@ -19,7 +19,8 @@ struct key_counts { /* with its slots, and else {0}, it is empty */
 
 void key_counts_deinit(struct key_counts *t);
 /* Of an entry that is applied; own: it was pending. */
-void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta, bool was_pending);
+void key_counts_add(struct key_counts *t, uint8_t db, uint16_t slot, int64_t delta,
+                    bool was_pending);
 void key_counts_wipe(struct key_counts *t, bool was_pending);
 /* The same of what a leader has evaluated; and: nothing is pending any more. */
 void key_counts_add_pending(struct key_counts *t, uint8_t db, int64_t delta);

@@ -44,7 +44,8 @@ void keys_sub(struct buf *out, uint16_t slot, uint64_t objid, struct bytes membe
     buf_append_bytes(out, member);
 }
 
-static void put_expiry(struct buf *out, uint16_t slot, uint64_t ms, struct keys_expiry_target target)
+static void put_expiry(struct buf *out, uint16_t slot, uint64_t ms,
+                       struct keys_expiry_target target)
 {
     keys_kind(out, slot, target.db ? KEYS_DB_EXPIRY : target.kind);
     put_be(out, ms, 8);
@@ -56,7 +57,8 @@ struct keys_expiry_target keys_expiry_parse(struct bytes row)
 {
     struct bytes rest = keys_suffix(row, KEYS_EXPIRY_HEAD);
     if (row.data[2] != KEYS_DB_EXPIRY) return (struct keys_expiry_target){row.data[2], 0, rest};
-    return (struct keys_expiry_target){rest.data[0], rest.data[1], keys_suffix(row, KEYS_DB_EXPIRY_HEAD)};
+    return (struct keys_expiry_target){rest.data[0], rest.data[1],
+                                       keys_suffix(row, KEYS_DB_EXPIRY_HEAD)};
 }
 
 void keys_expiry(struct buf *out, uint16_t slot, uint8_t db, uint64_t ms, struct bytes key)

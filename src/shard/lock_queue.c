@@ -41,7 +41,8 @@ static void entry_add(void *ctx, enum lock_mode mode, struct bytes key)
     struct lock_claim *claim = ctx;
     if (mode == LOCK_GROUP) return; /* a walk closes the group in its own way (txn_locks.c) */
     struct key_queue *key_queue = key_queue_get_or_add(claim->queue, hash64(key, 0));
-    struct list *head = mode == LOCK_SHARED ? &key_queue->shared : &key_queue->exclusive, *before = head;
+    struct list *head = mode == LOCK_SHARED ? &key_queue->shared : &key_queue->exclusive,
+                *before = head;
     while (before->prev != head && locks_older(&claim->request, &claim_at(before->prev)->request))
         before = before->prev;
     struct claim_entry *entry = mem_alloc(sizeof *entry);
@@ -118,8 +119,9 @@ static void search_item(void *ctx, enum lock_mode mode, struct bytes key)
     if (mode != LOCK_SHARED) search_list(s, &key_queue->shared, key, LOCK_SHARED);
 }
 
-struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q, const struct lock_table *locks,
-                                    const struct lock_request *request, uint64_t now)
+struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
+                                           const struct lock_table *locks,
+                                           const struct lock_request *request, uint64_t now)
 {
     struct search s = {q, locks, request, now, NULL};
     if (q->claims && !MUTANT(MUTANT_LOCK_OVERTAKES)) locks_items(request->items, search_item, &s);

@@ -1,5 +1,6 @@
-/* The requests that wait for locks in one group, in the memory of the group's leader (docs/internals/two-phase-commit.md,
- * "Waiting for locks"). The queue keeps new transactions from starving a request that waits.
+/* The requests that wait for locks in one group, in the memory of the group's leader
+ * (docs/internals/two-phase-commit.md, "Waiting for locks"). The queue keeps new transactions from
+ * starving a request that waits.
  *
  * A waiting request has a *claim* on its keys. A claim is not a lock and protects no data. It only
  * makes younger requests for conflicting locks wait behind it. Every wait therefore points to
@@ -29,7 +30,7 @@ struct lock_claim {
     struct lock_request request; /* its items are `items` */
     struct buf items;
     struct claim_entry *entries;
-    bool pops;     /* it is a blocking pop's */
+    bool pops;        /* it is a blocking pop's */
     bool has_waiters; /* a younger request has waited behind it */
     /* The remaining fields are set by the caller, and begin as zero. */
     uint64_t stalls_at;                   /* ns: the claim is stalled from then on */
@@ -46,8 +47,9 @@ void lock_queue_remove(struct lock_claim *claim); /* and frees it */
 
 /* Returns an older claim that the request must wait behind, or NULL. A request does not wait for a
  * lock that its transaction already has in `locks`. */
-struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q, const struct lock_table *locks,
-                                    const struct lock_request *request, uint64_t now);
+struct lock_claim *lock_queue_find_blocker(const struct lock_queue *q,
+                                           const struct lock_table *locks,
+                                           const struct lock_request *request, uint64_t now);
 
 /* Visits the claims of blocking pops on the key. `each` must not add or remove claims. */
 void lock_queue_pops(const struct lock_queue *q, struct bytes key,

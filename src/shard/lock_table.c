@@ -126,7 +126,8 @@ static struct lock **bucket_of(const struct lock_table *l, uint64_t hash)
 }
 
 /* The first of the item's key, or the one that follows `after`. */
-static struct lock *lock_next(const struct lock_table *l, const struct item *i, const struct lock *after)
+static struct lock *lock_next(const struct lock_table *l, const struct item *i,
+                              const struct lock *after)
 {
     if (!l->held || i->mode == LOCK_GROUP) return NULL;
     struct lock *k = after ? after->chain : *bucket_of(l, i->hash);
@@ -137,7 +138,8 @@ static struct lock *lock_next(const struct lock_table *l, const struct item *i, 
 
 static bool modes_compatible(uint8_t held, enum lock_mode requested)
 {
-    return held == LOCK_SHARED && (requested == LOCK_SHARED || MUTANT(MUTANT_TXN_SHARED_LOCK_IGNORED));
+    return held == LOCK_SHARED &&
+           (requested == LOCK_SHARED || MUTANT(MUTANT_TXN_SHARED_LOCK_IGNORED));
 }
 
 /* As lock_next, of those that keep o (NULL: a newcomer) from having the item. */
@@ -149,7 +151,8 @@ static struct lock *conflict(const struct lock_table *l, const struct item *i,
     return k;
 }
 
-static struct lock *lock_of(const struct lock_table *l, const struct item *i, const struct lock_owner *o)
+static struct lock *lock_of(const struct lock_table *l, const struct item *i,
+                            const struct lock_owner *o)
 {
     struct lock *k = lock_next(l, i, NULL);
     while (k && k->owner != o) k = lock_next(l, i, k);
@@ -285,7 +288,7 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
             ASSERT(k->owner->state == LOCK_OPEN);
             readers += reader;
             reader &&MUTANT(MUTANT_LOCK_READER_NOT_ABORTED) ? release_all(l, k->owner)
-                                                       : locks_drop(l, k->owner);
+                                                            : locks_drop(l, k->owner);
         }
     }
     for (struct lock_owner *o = l->first, *next; o && (use.scans || l->scanners); o = next) {
@@ -295,8 +298,8 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
     return readers;
 }
 
-enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start, struct bytes items,
-                             uint64_t now)
+enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start,
+                             struct bytes items, uint64_t now)
 {
     struct lock_owner *o = locks_find(l, id);
     struct lock_request request = {id, o ? o->start : start, items, .acquires = true};
@@ -325,8 +328,8 @@ bool locks_has(const struct lock_table *l, struct txn_id id, struct bytes key, e
     return k && k->mode >= mode;
 }
 
-void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items, bool only_reads,
-                        uint64_t now)
+void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items,
+                        bool only_reads, uint64_t now)
 {
     struct reader r = reader_of(items);
     o->active_at = now;
@@ -396,7 +399,8 @@ void locks_drop(struct lock_table *l, struct lock_owner *o)
 
 bool locks_conflict(const struct lock_table *l, struct bytes key, enum lock_mode mode)
 {
-    if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(MUTANT_SCAN_PHANTOM_BY_COMMAND)) return true;
+    if (l->scanners && mode == LOCK_EXCLUSIVE && !MUTANT(MUTANT_SCAN_PHANTOM_BY_COMMAND))
+        return true;
     if (!l->held) return false; /* as nearly always: no hash is needed */
     struct item i = item_of(mode, key);
     struct lock *k = conflict(l, &i, NULL, NULL);

@@ -1,6 +1,7 @@
 /* Who has which keys of a group locked: transactions over several groups, in the memory of the
- * group's leader (docs/internals/two-phase-commit.md). Commands of one group hold no locks; they only ask whether a key is
- * free, and wait holding nothing. The order of waiting requests is kept in shard/lock_queue.h.
+ * group's leader (docs/internals/two-phase-commit.md). Commands of one group hold no locks; they
+ * only ask whether a key is free, and wait holding nothing. The order of waiting requests is kept
+ * in shard/lock_queue.h.
  *
  * An owner is *open* while its coordinator still collects locks and evaluates, *prepared* once its
  * Prepared record is evaluated (its locks then follow from that record, and outlive the leader), or
@@ -41,28 +42,31 @@ struct lock; /* of one key, by one owner */
 
 struct lock_owner {
     struct txn_id id;
-    uint64_t start;     /* of its first try: who is older wins */
-    uint64_t token;     /* this owner's, and no other's in this table's life; never 0 */
-    uint64_t at;        /* when it last did something (the caller's clock) */
-    uint64_t began_at;  /* when it took its first lock here */
-    uint64_t active_at; /* when its client last ran a command (locks_note_command) */
-    uint64_t committing_at;   /* since when; 0: since before this table */
-    int64_t since_ms;   /* the group's time when it first read; 0: not known */
-    uint64_t read_position; /* OPEN: position of the last entry that it read of (the caller's; 0: none) */
+    uint64_t start;         /* of its first try: who is older wins */
+    uint64_t token;         /* this owner's, and no other's in this table's life; never 0 */
+    uint64_t at;            /* when it last did something (the caller's clock) */
+    uint64_t began_at;      /* when it took its first lock here */
+    uint64_t active_at;     /* when its client last ran a command (locks_note_command) */
+    uint64_t committing_at; /* since when; 0: since before this table */
+    int64_t since_ms;       /* the group's time when it first read; 0: not known */
+    uint64_t read_position; /* OPEN: position of the last entry that it read of (the caller's; 0:
+                               none) */
     uint8_t state;
-    bool scans, writes; /* it has LOCK_GROUP; some LOCK_EXCLUSIVE */
-    bool committing; /* who reads what it writes must wait: it is prepared, or about to be (locks_firm) */
+    bool scans, writes;  /* it has LOCK_GROUP; some LOCK_EXCLUSIVE */
+    bool committing;     /* who reads what it writes must wait: it is prepared, or about to be
+                            (locks_firm) */
     struct bytes record; /* PREPARED, DECIDED: the record's bytes, the owner's copy */
     struct lock *locks;
     struct lock_owner *next, *previous; /* in struct locks, in the order in which they began */
-    struct lock_owner *hash_next;            /* the next one whose id has this one's hash */
+    struct lock_owner *hash_next;       /* the next one whose id has this one's hash */
 };
 
 struct lock_table {
     struct lock_owner *first, *last; /* all owners */
     struct map ids;                  /* the owners, by a hash of their id */
     uint32_t owners;
-    uint32_t held, scanners; /* locks of all owners; who has LOCK_GROUP. Both 0: every key is free */
+    uint32_t held,
+        scanners; /* locks of all owners; who has LOCK_GROUP. Both 0: every key is free */
     struct lock **bucket;
     uint32_t mask;
     uint64_t newest; /* the greatest start of any request so far; the caller may raise it */
@@ -93,8 +97,8 @@ void locks_items(struct bytes items, void (*each)(void *ctx, enum lock_mode mode
  * dropped. Having a key in a mode already is fine; to have it exclusively after shared is a new
  * lock, that conflicts with other sharers. A new owner gets the next token, and `start`; an old one
  * keeps its own. On WAIT nothing changes, and nobody is dropped. */
-enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start, struct bytes items,
-                             uint64_t now);
+enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start,
+                             struct bytes items, uint64_t now);
 
 /* A request for locks, or for keys to be free. */
 struct lock_request {
@@ -121,8 +125,8 @@ bool locks_has(const struct lock_table *l, struct txn_id id, struct bytes key, e
 /* Records a command of an open owner whose client decides when it ends (BEGIN). The command has
  * just locked `items`. The shared ones become revocable, and so do the exclusive ones if the
  * command only reads, because it then locked them only to delete expired keys. */
-void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items, bool only_reads,
-                        uint64_t now);
+void locks_note_command(struct lock_table *l, struct lock_owner *o, struct bytes items,
+                        bool only_reads, uint64_t now);
 
 /* After a change of leader: an owner as a Prepared record tells (its items cannot conflict), or a
  * decision (items empty). */

@@ -67,7 +67,8 @@ void shard_record_encode_count(struct buf *out, struct shard_slot_count c)
     buf_varint(out, c.keys);
 }
 
-int shard_record_next_count(const struct shard_record *r, struct reader *counts, struct shard_slot_count *c)
+int shard_record_next_count(const struct shard_record *r, struct reader *counts,
+                            struct shard_slot_count *c)
 {
     if (reader_remaining(counts) == 0) return counts->bad ? -1 : 0;
     uint16_t slot = reader_u16(counts);
@@ -91,7 +92,8 @@ static bool counts_valid(const struct shard_record *r, struct reader counts)
     return more == 0;
 }
 
-bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record *r, struct reader *counts)
+bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record *r,
+                         struct reader *counts)
 {
     struct reader in = reader_of(value);
     *r = (struct shard_record){.group = group};
@@ -125,8 +127,8 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
 
 /* Visits all of them. A damaged one ends it, with *group saying whose and *value what is there. */
 static enum engine_result records_visit(struct engine *e,
-                                       void (*each)(void *ctx, const struct shard_record *r),
-                                       void *ctx, uint32_t *damaged, uint8_t *version)
+                                        void (*each)(void *ctx, const struct shard_record *r),
+                                        void *ctx, uint32_t *damaged, uint8_t *version)
 {
     struct buf lo = {0}, hi = {0};
     struct engine_iter *it = NULL;
@@ -292,8 +294,8 @@ static void write_run(void *ctx)
     }
     w->error = shard_records_check(w->engine, records, w->count);
     if (!w->error)
-        w->error =
-            w->repairs ? w->engine->ops->repair(w->engine, &source) : engine_ingest(w->engine, &source);
+        w->error = w->repairs ? w->engine->ops->repair(w->engine, &source)
+                              : engine_ingest(w->engine, &source);
     mem_free(records);
     mem_free(wipe);
 }
@@ -338,7 +340,8 @@ static struct shard_write *write_new(struct engine *e, const struct shard_record
     return w;
 }
 
-int shard_write_records_now(struct engine *e, const struct shard_record_update *updates, uint32_t count)
+int shard_write_records_now(struct engine *e, const struct shard_record_update *updates,
+                            uint32_t count)
 {
     struct shard_write *w = write_new(e, updates, count);
     write_run(w);

@@ -1,7 +1,7 @@
 /* A replica's record in the engine: its birth certificate, and all that is known of it before
- * anything else of it is read (docs/internals/formats.md, "Applied record"). Every flush writes it anew with
- * what it flushes; the functions here write it when there is no shard to flush: a replica is born,
- * dropped, or begins to be installed.
+ * anything else of it is read (docs/internals/formats.md, "Applied record"). Every flush writes it
+ * anew with what it flushes; the functions here write it when there is no shard to flush: a replica
+ * is born, dropped, or begins to be installed.
  *
  * INV-BIRTH-1: the slot ranges of an engine's replicas (LIVE and INSTALLING) are disjoint.
  * INV-BIRTH-2: the replica id in a group's record never falls; one that a tombstone (DEAD) names is
@@ -66,7 +66,8 @@ struct shard_write *shard_write_records(struct io *io, struct engine *e,
                                         const struct shard_record_update *updates, uint32_t count,
                                         void (*done)(void *ctx, int error), void *ctx);
 /* The same, blocking: at start. */
-int shard_write_records_now(struct engine *e, const struct shard_record_update *updates, uint32_t count);
+int shard_write_records_now(struct engine *e, const struct shard_record_update *updates,
+                            uint32_t count);
 /* What the engine has of these groups' replicas is lost, at least in part: their slots are wiped,
  * their records say INSTALLING, and the engine lets go of what it cannot read (its `mend`, whose
  * result it is). Blocking; no shard may be open on them. */
@@ -97,9 +98,10 @@ void shard_record_encode_count(struct buf *out, struct shard_slot_count c);
 /* Reads a record's value; *counts: the pairs for birth_next_count, which are sound. False: damaged.
  * The configuration is borrowed from `value`. */
 bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record *r,
-                  struct reader *counts);
+                         struct reader *counts);
 /* 1: the next slot with keys; 0: the end; -1: damaged. */
-int shard_record_next_count(const struct shard_record *r, struct reader *counts, struct shard_slot_count *c);
+int shard_record_next_count(const struct shard_record *r, struct reader *counts,
+                            struct shard_slot_count *c);
 /* Whether these records may be written: 0, -EEXIST, -ESTALE, or what reading failed with.
  * Blocking. */
 int shard_records_check(struct engine *e, const struct shard_record *records, uint32_t count);

@@ -338,8 +338,8 @@ static struct bytes key_above(struct buf *out, struct bytes key)
 }
 
 /* A range that is empty (lo >= hi) is answered as it was asked; rows_add refuses it. */
-bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse, size_t bytes_max,
-                 struct buf *out)
+bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
+                        size_t bytes_max, struct buf *out)
 {
     struct collected t = {.bytes_max = bytes_max};
     struct buf end = {0};
@@ -392,8 +392,8 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     return VIEW_FOUND;
 }
 
-static enum view_result range_ascending(const struct remote_rows *r, struct bytes lo, struct bytes hi,
-                                     view_each *each, void *ctx)
+static enum view_result range_ascending(const struct remote_rows *r, struct bytes lo,
+                                        struct bytes hi, view_each *each, void *ctx)
 {
     const struct known_range *k = known_from(r, lo);
     if (!k) return VIEW_MISS;
@@ -404,8 +404,8 @@ static enum view_result range_ascending(const struct remote_rows *r, struct byte
     return whole ? VIEW_ABSENT : VIEW_MISS;
 }
 
-static enum view_result range_descending(const struct remote_rows *r, struct bytes lo, struct bytes hi,
-                                      view_each *each, void *ctx)
+static enum view_result range_descending(const struct remote_rows *r, struct bytes lo,
+                                         struct bytes hi, view_each *each, void *ctx)
 {
     const struct known_range *k = known_below(r, hi);
     if (!k) return VIEW_MISS;

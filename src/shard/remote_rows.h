@@ -25,8 +25,8 @@ bool remote_rows_add(struct remote_rows *r, struct reader *in, bool keys);
 /* The other side: encodes, from a view, what is in [lo, hi), or (hi empty) at the key lo; no more
  * than about bytes_max bytes: the range that is encoded as known ends behind (reverse: begins with)
  * the last row that was taken. False: the view missed, and `out` is as it was. */
-bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse, size_t bytes_max,
-                 struct buf *out);
+bool remote_rows_encode(struct view *v, struct bytes lo, struct bytes hi, bool reverse,
+                        size_t bytes_max, struct buf *out);
 
 /* The same of one row that is not stored, but computed. */
 void remote_rows_encode_one(struct bytes key, struct bytes value, struct buf *out);

@@ -123,20 +123,20 @@ static void shard_flush_ended(void *ctx, uint64_t position, int error)
 }
 
 static void shard_open_layers(struct shard *s, const struct shard_options *options,
-                             struct bytes applied_key, struct bytes record)
+                              struct bytes applied_key, struct bytes record)
 {
     struct buf lo = {0}, hi = {0};
     keys_slot(&lo, s->slot_lo);
     keys_slot(&hi, s->slot_hi);
     s->layers = layers_new(&(struct layers_options){.io = options->io,
-                                                 .engine = options->engine,
-                                                 .cache = options->cache,
-                                                 .lo = buf_bytes(&lo),
-                                                 .hi = buf_bytes(&hi),
-                                                 .applied_key = applied_key,
-                                                 .record = record,
-                                                 .flushed = shard_flush_ended,
-                                                 .ctx = owner_of(s)});
+                                                    .engine = options->engine,
+                                                    .cache = options->cache,
+                                                    .lo = buf_bytes(&lo),
+                                                    .hi = buf_bytes(&hi),
+                                                    .applied_key = applied_key,
+                                                    .record = record,
+                                                    .flushed = shard_flush_ended,
+                                                    .ctx = owner_of(s)});
     buf_deinit(&lo), buf_deinit(&hi);
 }
 
@@ -209,7 +209,8 @@ static void write_effect(struct shard *s, uint64_t position, const struct effect
     }
 }
 
-static void count_effect(struct shard *s, uint64_t position, const struct effect *e, bool was_pending)
+static void count_effect(struct shard *s, uint64_t position, const struct effect *e,
+                         bool was_pending)
 {
     if (e->op == EFFECT_WIPE) {
         s->wiped = position;
@@ -411,7 +412,8 @@ static bool shard_merge(struct shard *s, const struct effect *e)
         objids_merge(s, &r, e->dense_ids);
         if (s->now_ms < r.now_ms) s->now_ms = r.now_ms;
         if (s->recovered_ms < r.recovered_ms) s->recovered_ms = r.recovered_ms;
-        if (r.checksum.origin == STATE_CHECKSUM_BOOTSTRAP) s->checksum.sum += hash_mix(r.checksum.sum);
+        if (r.checksum.origin == STATE_CHECKSUM_BOOTSTRAP)
+            s->checksum.sum += hash_mix(r.checksum.sum);
         r.state = SHARD_DEAD;
         shard_record_encode(&r, &tombstone);
         keys_applied(&key, e->group);
@@ -690,7 +692,8 @@ void shard_proposed_config(struct shard *s)
 bool shard_flush(struct shard *s)
 {
     bool flushed_to_seal = s->sealed && s->flushed >= s->sealed; /* and may be closed any time */
-    if (layers_flushing(s->layers) || s->applied == s->flushed || s->state != SHARD_LIVE || flushed_to_seal)
+    if (layers_flushing(s->layers) || s->applied == s->flushed || s->state != SHARD_LIVE ||
+        flushed_to_seal)
         return false;
     struct buf record = {0};
     record_encode(s, &record);
@@ -749,7 +752,8 @@ bool shard_txns_each(struct shard *s, void (*each)(void *ctx, struct bytes key, 
 
 int64_t shard_slot_keys(const struct shard *s, uint16_t slot)
 {
-    return slot >= s->slot_lo && slot < s->slot_hi ? key_counts_sum(&s->key_counts, slot, slot + 1) : 0;
+    return slot >= s->slot_lo && slot < s->slot_hi ? key_counts_sum(&s->key_counts, slot, slot + 1)
+                                                   : 0;
 }
 
 /* Counts change only as entries are applied, and a check comes far more often than those. */

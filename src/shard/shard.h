@@ -42,11 +42,12 @@
 #define SHARD_BATCH_MAX   (1u << 20)  /* effects of one entry, before the last command is added */
 #define SHARD_EFFECTS_MAX (48u << 20) /* effects of one command */
 /* The highest objid_base + position at which objects are created. Object ids must stay below 2^63
- * (redis/internal/write_set.h); the gap up to 2^47 is for transactions that are already prepared. */
-#define SHARD_OBJID_POSITION_MAX ((1ull << 47) - (1ull << 40))
-#define SHARD_OBJECTS_MAX        0xffffu /* collections one entry may create */
-#define SHARD_CHECKPOINTS              8
-#define SHARD_CHECKPOINT_INTERVAL         1024 /* positions */
+ * (redis/internal/write_set.h); the gap up to 2^47 is for transactions that are already prepared.
+ */
+#define SHARD_OBJID_POSITION_MAX  ((1ull << 47) - (1ull << 40))
+#define SHARD_OBJECTS_MAX         0xffffu /* collections one entry may create */
+#define SHARD_CHECKPOINTS         8
+#define SHARD_CHECKPOINT_INTERVAL 1024 /* positions */
 
 struct shard {
     uint32_t group;
@@ -65,17 +66,17 @@ struct shard {
     uint64_t applied; /* highest position applied (or skipped) */
     struct paxos_id last_valid;
     struct state_checksum checksum; /* up to there */
-    int64_t recovered_ms;     /* as in its record */
+    int64_t recovered_ms;           /* as in its record */
     struct {
-        uint64_t position, sum; /* 0: none yet */
-    } checkpoint[SHARD_CHECKPOINTS];        /* what it was at the last multiples of SHARD_MARK_EVERY */
-    int64_t now_ms;             /* of the last applied entry, or of the batch if later */
-    int64_t entry_ms;           /* of the entry that was applied last: the same on all replicas */
-    int64_t keys;               /* live keys, applied */
-    struct key_counts key_counts;         /* the same by database and slot */
-    bool no_txn_rows;               /* it has no row of a transaction: looking for them reads a block of
-                                   each sorted file, and those of large values are large */
-    uint64_t counts_checked_at;            /* up to there shard_check has found that they add up */
+        uint64_t position, sum;      /* 0: none yet */
+    } checkpoint[SHARD_CHECKPOINTS]; /* what it was at the last multiples of SHARD_MARK_EVERY */
+    int64_t now_ms;                  /* of the last applied entry, or of the batch if later */
+    int64_t entry_ms;             /* of the entry that was applied last: the same on all replicas */
+    int64_t keys;                 /* live keys, applied */
+    struct key_counts key_counts; /* the same by database and slot */
+    bool no_txn_rows;           /* it has no row of a transaction: looking for them reads a block of
+                               each sorted file, and those of large values are large */
+    uint64_t counts_checked_at; /* up to there shard_check has found that they add up */
 
     /* leader only */
     uint64_t next;         /* position of the open batch */
@@ -83,8 +84,9 @@ struct shard {
                               is pending */
     uint32_t objects;      /* object ids used in the open batch */
     uint64_t boundary; /* position of a split, seal or merge in the batch or proposed; 0: none */
-    uint64_t pending_config;   /* position of the last entry that shard_passed let by; 0: none */
-    uint64_t depends_on;    /* whoever has applied that has all that the last evaluation read and wrote */
+    uint64_t pending_config; /* position of the last entry that shard_passed let by; 0: none */
+    uint64_t
+        depends_on;   /* whoever has applied that has all that the last evaluation read and wrote */
     struct buf batch; /* value of the entry to propose: header and effects; empty: nothing */
     struct sweep sweep;
 
@@ -153,9 +155,9 @@ enum shard_result {
     SHARD_FAILED,  /* nothing happened; the engine failed to read */
     SHARD_REFUSED, /* nothing happened; the view's `refused` says why. *saw is set */
 };
-/* What is evaluated: `run` reads and writes the view (a command of redis/command/command.h, as the node
- * wraps it). sees_all: what it read cannot be told by keys (DBSIZE, KEYS), so it saw everything
- * pending. */
+/* What is evaluated: `run` reads and writes the view (a command of redis/command/command.h, as the
+ * node wraps it). sees_all: what it read cannot be told by keys (DBSIZE, KEYS), so it saw
+ * everything pending. */
 struct shard_task {
     void (*run)(void *ctx, struct view *v);
     void *ctx;
@@ -182,7 +184,7 @@ void shard_proposed(struct shard *s);
 void shard_proposed_config(struct shard *s);
 
 /* ---- flushing ---- */
-bool shard_flush(struct shard *s);        /* starts; false: one runs already, or nothing to flush */
+bool shard_flush(struct shard *s); /* starts; false: one runs already, or nothing to flush */
 bool shard_has_unflushed_child(const struct shard *s); /* a newborn waits for its flush */
 
 /* Visits the applied system rows in the order of their suffixes; blocking: at start and after an

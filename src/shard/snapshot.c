@@ -38,7 +38,8 @@ static struct bytes strip_checksum(struct bytes b, uint64_t seed)
 
 static uint64_t checksum_of(struct bytes bytes_with_checksum)
 {
-    struct reader r = reader_of(bytes_of(bytes_with_checksum.data + bytes_with_checksum.size - CHECKSUM_SIZE, CHECKSUM_SIZE));
+    struct reader r = reader_of(bytes_of(
+        bytes_with_checksum.data + bytes_with_checksum.size - CHECKSUM_SIZE, CHECKSUM_SIZE));
     return reader_u64(&r);
 }
 
@@ -86,7 +87,8 @@ struct snapshot_out {
 
 struct snapshot_out *snapshot_out_new(struct shard *s)
 {
-    if (layers_flushing(s->layers) || shard_has_unflushed_child(s) || s->state != SHARD_LIVE) return NULL;
+    if (layers_flushing(s->layers) || shard_has_unflushed_child(s) || s->state != SHARD_LIVE)
+        return NULL;
     struct snapshot_out *o = mem_zalloc(sizeof *o);
     layers_get_backend(s->layers, &o->io, &o->engine);
     o->position = s->flushed;
@@ -306,7 +308,8 @@ static void in_done(void *ctx)
     struct snapshot_in *in = ctx;
     bool changed = !in->error && (!in->begun || in->live);
     in->busy = false;
-    if (changed && in->cache) value_cache_invalidate(in->cache, buf_bytes(&in->lo), buf_bytes(&in->hi));
+    if (changed && in->cache)
+        value_cache_invalidate(in->cache, buf_bytes(&in->lo), buf_bytes(&in->hi));
     if (changed && in->cache && in->old_hi.size)
         value_cache_invalidate(in->cache, buf_bytes(&in->old_lo), buf_bytes(&in->old_hi));
     in->begun |= !in->error;
@@ -331,7 +334,7 @@ static void in_start(struct snapshot_in *in, void (*run)(void *ctx),
 struct pairs {
     struct reader in;
     const struct buffered_chunk *next, *end; /* what follows `in` */
-    struct bytes key, record;          /* record empty: none */
+    struct bytes key, record;                /* record empty: none */
 };
 
 static bool pairs_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
@@ -472,7 +475,8 @@ static void buffer_chunk(struct snapshot_in *in, struct bytes pairs)
 
 static int chunk_accept(struct snapshot_in *in)
 {
-    struct bytes last, body = strip_checksum(buf_bytes(&in->chunk), checksum_of(buf_bytes(&in->header)));
+    struct bytes last,
+        body = strip_checksum(buf_bytes(&in->chunk), checksum_of(buf_bytes(&in->header)));
     struct reader r = reader_of(body);
     if (body.size == 0) return -EBADMSG;
     uint8_t version = reader_u8(&r), flags = reader_u8(&r);

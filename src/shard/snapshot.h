@@ -22,9 +22,9 @@
 
 #include "shard/shard.h"
 
-#define SNAPSHOT_CHUNK     (960u << 10) /* bytes of a chunk, before the last pair is added */
-#define SNAPSHOT_CHUNK_MAX (64u << 20)  /* what a target takes: a pair may be large */
-#define SNAPSHOT_INGEST_BYTES    (16u << 20)  /* a target ingests so much at once */
+#define SNAPSHOT_CHUNK        (960u << 10) /* bytes of a chunk, before the last pair is added */
+#define SNAPSHOT_CHUNK_MAX    (64u << 20)  /* what a target takes: a pair may be large */
+#define SNAPSHOT_INGEST_BYTES (16u << 20)  /* a target ingests so much at once */
 
 /* ---- source ---- */
 

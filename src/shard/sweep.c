@@ -207,7 +207,8 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
                       .hint_ms = *hint_of(s, w->slot)};
     struct shard_task task = {.run = chunk_run, .ctx = &c, .block = step->block};
     uint64_t pending_position;
-    enum shard_result result = shard_evaluate(s, v, &task, step->now_ms, step->random, &pending_position);
+    enum shard_result result =
+        shard_evaluate(s, v, &task, step->now_ms, step->random, &pending_position);
     *spent_ns += c.cost_ns;
     if (result == SHARD_DONE)
         chunk_commit(s, &c, v);

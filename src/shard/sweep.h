@@ -1,5 +1,5 @@
-/* Active expiry: a leader sweeps the expiry index (key_layout.h, kinds 'x' to '|') and deletes the keys,
- * hash fields, idempotency tokens and staged rows that are due.
+/* Active expiry: a leader sweeps the expiry index (key_layout.h, kinds 'x' to '|') and deletes the
+ * keys, hash fields, idempotency tokens and staged rows that are due.
  *
  * A pass visits the slots in order, in steps of bounded work. A step reads from memory only. If it
  * needs the disk, a prefetch runs the next several hundred deletions on another thread and

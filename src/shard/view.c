@@ -14,7 +14,7 @@
 #define INDEX_FROM    8 /* fewer writes are searched one by one */
 #define ROW_NS        300
 #define ROW_BYTES     4096 /* ROW_NS covers a row up to this size */
-#define BYTES_PER_NS   8    /* that are read */
+#define BYTES_PER_NS  8    /* that are read */
 #define WRITE_NS      4    /* for a byte, with all that follows from it in the turn */
 
 void view_init(struct view *v)
@@ -371,7 +371,8 @@ void view_count(struct view *v, uint16_t slot, int64_t delta)
 }
 
 /* A count of zero in any database but 0 has this effect, which survives restarts, splits and merges
- * (shard/key_counts.h). The last database is the least likely to have a WATCH that it could disturb. */
+ * (shard/key_counts.h). The last database is the least likely to have a WATCH that it could
+ * disturb. */
 void view_prevent_wipe(struct view *v, uint16_t slot)
 {
     ASSERT(!v->structural);
@@ -543,8 +544,8 @@ static bool merge_own(struct merge *m, const struct view_write *w)
 {
     m->at += m->reverse ? -1 : 1;
     if (w->deleted) return true;
-    m->stopped =
-        charge_read(m->v, w->value_size) || !m->each(m->ctx, write_key(m->v, w), write_value(m->v, w));
+    m->stopped = charge_read(m->v, w->value_size) ||
+                 !m->each(m->ctx, write_key(m->v, w), write_value(m->v, w));
     return !m->stopped;
 }
 

@@ -37,27 +37,30 @@ enum view_refusal {
     VIEW_ALLOWED,
     VIEW_EFFECTS_TOO_LARGE,
     VIEW_REPLY_TOO_LARGE,
-    VIEW_STORED_REPLY_TOO_LARGE,   /* to be kept for a token (redis/command/idempotency.h) */
-    VIEW_PATTERN_TOO_COSTLY, /* view_meters.glob is exhausted */
-    VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns is beyond its limit */
+    VIEW_STORED_REPLY_TOO_LARGE, /* to be kept for a token (redis/command/idempotency.h) */
+    VIEW_PATTERN_TOO_COSTLY,     /* view_meters.glob is exhausted */
+    VIEW_SCRIPTS_TOO_LONG,       /* view_meters.script_ns is beyond its limit */
     VIEW_CROSS_GROUP,            /* a key outside [slot_lo, slot_hi), read or written */
-    VIEW_RETRY_LATER,  /* set by the shard: a split or its like is under way; again once it is applied */
+    VIEW_RETRY_LATER, /* set by the shard: a split or its like is under way; again once it is
+                         applied */
     VIEW_SEALED, /* set by the shard: the group is about to be taken over by its left neighbour */
-    VIEW_LONG_RUNNING,   /* it works for longer than work_max */
+    VIEW_LONG_RUNNING, /* it works for longer than work_max */
     VIEW_LOCKED, /* set by the runner: a transaction has a key that was touched; once it is free */
-    VIEW_NO_RUN_IDS, /* a collection needs a run id that the cluster's level does not allow */
-    VIEW_NO_OBJIDS,  /* the group has used all object ids */
-    VIEW_BLOCKS,  /* there is nothing for it yet: once one of its keys is written (redis/command/blocking.h) */
-    VIEW_MEMORY, /* the command needs more working memory than memory_max */
-    VIEW_INTERNAL_ERROR, /* a command failed an assertion; discard the view (redis/command/contain.h) */
+    VIEW_NO_RUN_IDS,     /* a collection needs a run id that the cluster's level does not allow */
+    VIEW_NO_OBJIDS,      /* the group has used all object ids */
+    VIEW_BLOCKS,         /* there is nothing for it yet: once one of its keys is written
+                            (redis/command/blocking.h) */
+    VIEW_MEMORY,         /* the command needs more working memory than memory_max */
+    VIEW_INTERNAL_ERROR, /* a command failed an assertion; discard the view
+                            (redis/command/contain.h) */
 };
 
 struct view;
-struct effect;        /* shard/effects.h */
-struct script_runner; /* redis/command/script.h */
-struct staged_string; /* redis/encoding/string_value.h */
-struct write_set_staging;    /* redis/internal/write_set.h */
-struct containment;   /* redis/command/contain.h */
+struct effect;            /* shard/effects.h */
+struct script_runner;     /* redis/command/script.h */
+struct staged_string;     /* redis/encoding/string_value.h */
+struct write_set_staging; /* redis/internal/write_set.h */
+struct containment;       /* redis/command/contain.h */
 
 typedef bool view_each(void *ctx, struct bytes key, struct bytes value);
 
@@ -83,13 +86,15 @@ struct view_write { /* offsets into effects */
 struct view_meters {
     struct glob_meter glob; /* the patterns of its commands */
     uint64_t script_ns;     /* charged for the Lua code that it has run (script/engine.c) */
-    int64_t audience_steps; /* of matching its messages against subscriptions (redis/command/message.h) */
+    int64_t audience_steps; /* of matching its messages against subscriptions
+                               (redis/command/message.h) */
 };
 
 struct view {
     struct view_source source;
     int64_t now_ms;
-    uint8_t db; /* the database that keys are of now (redis/command/database.h); 0 after view_begin */
+    uint8_t
+        db; /* the database that keys are of now (redis/command/database.h); 0 after view_begin */
     uint8_t databases;    /* how many there are; after view_begin, as many as can be */
     bool mixed;           /* at a leader: the group has had another database than 0, or a token */
     uint64_t dbs_written; /* a bit for each in which something was written */
@@ -107,31 +112,33 @@ struct view {
     struct lock_table *locks;
     struct freeze *freeze; /* of this leader, for a cut (txn/freeze.h) */
     uint32_t group;
-    uint8_t cluster_version;           /* of the cluster (ring/ring.h); after view_begin, any */
+    uint8_t cluster_version; /* of the cluster (ring/ring.h); after view_begin, any */
     uint64_t leadership;     /* this leader's, and no other's */
     const struct buf *reply; /* watched while the command reads: refused beyond reply_max bytes. */
     size_t reply_max;        /* NULL after view_begin: not watched */
-    size_t reply_shortfall;      /* bytes that were refused by view_reply_takes or view_reply_grows */
+    size_t reply_shortfall;  /* bytes that were refused by view_reply_takes or view_reply_grows */
     size_t memory, memory_max; /* bytes of working memory; view_begin sets no bound (SIZE_MAX) */
     struct script_runner *scripts; /* the runner's, for EVAL and its like; NULL after view_begin */
-    struct staged_string *staged_value; /* what of the command is written already; NULL after view_begin */
-    const struct write_set_staging *staged_write_set; /* the same of effects that were made elsewhere */
+    struct staged_string
+        *staged_value; /* what of the command is written already; NULL after view_begin */
+    const struct write_set_staging
+        *staged_write_set;               /* the same of effects that were made elsewhere */
     uint32_t hits, keys_absent, expired; /* keys that were found, not found, deleted as expired */
-    uint64_t work, work_max;        /* ns, or so, that it has taken; and may (view_begin: any) */
-    struct view_meters meters;      /* zero after view_begin */
-    view_touch_fn *touch;            /* the runner's; NULL after view_begin: any key will do */
+    uint64_t work, work_max;   /* ns, or so, that it has taken; and may (view_begin: any) */
+    struct view_meters meters; /* zero after view_begin */
+    view_touch_fn *touch;      /* the runner's; NULL after view_begin: any key will do */
     void *touch_ctx;
     struct containment *containment; /* NULL after view_begin: all assertions are fatal */
     const struct audience *audience; /* the runner's; NULL after view_begin: nobody listens */
-    struct buf messages;              /* what is published once this is done (redis/command/message.h) */
-    const struct user *user;         /* who asks; NULL, as after view_begin: may do anything */
-    bool reports_reads;                /* scripts do, by notices */
-    bool interactive;                /* its commands come one by one: BEGIN */
-    bool locking;                    /* it is a transaction's LOCK, at a leader */
-    bool at_coordinator;                /* its source is what groups have handed to a transaction */
-    bool watches_unchanged;               /* what an EXEC watches was found unchanged */
-    bool scripted;                   /* a script calls the command */
-    uint16_t events;  /* of keys, that are among them (redis/command/notify.h); 0 after view_begin */
+    struct buf messages;     /* what is published once this is done (redis/command/message.h) */
+    const struct user *user; /* who asks; NULL, as after view_begin: may do anything */
+    bool reports_reads;      /* scripts do, by notices */
+    bool interactive;        /* its commands come one by one: BEGIN */
+    bool locking;            /* it is a transaction's LOCK, at a leader */
+    bool at_coordinator;     /* its source is what groups have handed to a transaction */
+    bool watches_unchanged;  /* what an EXEC watches was found unchanged */
+    bool scripted;           /* a script calls the command */
+    uint16_t events; /* of keys, that are among them (redis/command/notify.h); 0 after view_begin */
     struct buf event_facts; /* ... of the command that runs */
     uint32_t guesses; /* set by `touch` as it says no: so many more keys it would take on a guess */
 
@@ -145,10 +152,10 @@ struct view {
     uint32_t *order;      /* writes sorted by key, made when a range is read */
     uint32_t order_count; /* how many of the writes `order` covers */
     bool wiped;           /* view_wipe was called: the source is hidden */
-    bool structural;           /* view_split or its like was called: nothing else may be written */
+    bool structural;      /* view_split or its like was called: nothing else may be written */
 
     bool missed, miss_reverse;
-    bool touch_denied;              /* missed, because of a key that was announced */
+    bool touch_denied;           /* missed, because of a key that was announced */
     uint8_t refused;             /* enum view_refusal */
     struct buf miss_lo, miss_hi; /* what to fetch: one key (miss_hi empty), or a range */
     struct buf locked; /* VIEW_LOCKED by view_refuse_locked: the lock item that the command needs */

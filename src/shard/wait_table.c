@@ -70,8 +70,8 @@ static void enqueue(struct wait_queue *queue, struct queue_entry *p)
 
 /* ---- waiters ---- */
 
-struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since, const struct waits_item *item,
-                         uint32_t items)
+struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since,
+                         const struct waits_item *item, uint32_t items)
 {
     struct waiter *x = mem_zalloc(sizeof *x + items * sizeof x->entry[0]);
     x->since = since;
@@ -130,7 +130,8 @@ static void wake_collected(struct buf *collected, waits_wake *wake, void *ctx)
 void waits_written(struct wait_table *w, struct bytes key, waits_wake *wake, void *ctx)
 {
     struct buf collected = {0};
-    for (const struct wait_queue *queue = map_get(&w->queues, hash64(key, 0)); queue; queue = queue->next)
+    for (const struct wait_queue *queue = map_get(&w->queues, hash64(key, 0)); queue;
+         queue = queue->next)
         collect_queue(&collected, queue, false);
     wake_collected(&collected, wake, ctx);
 }
@@ -142,7 +143,8 @@ void waits_written_all(struct wait_table *w, waits_wake *wake, void *ctx)
     uint64_t key;
     void *first;
     while (map_next(&w->queues, &at, &key, &first))
-        for (const struct wait_queue *queue = first; queue; queue = queue->next) collect_queue(&collected, queue, true);
+        for (const struct wait_queue *queue = first; queue; queue = queue->next)
+            collect_queue(&collected, queue, true);
     wake_collected(&collected, wake, ctx);
 }
 
@@ -166,5 +168,6 @@ void waits_check(const struct wait_table *w)
     void *first;
     ASSERT((w->count == 0) == (w->queues.count == 0));
     while (map_next(&w->queues, &at, &key, &first))
-        for (const struct wait_queue *queue = first; queue; queue = queue->next) check_queue(queue, key);
+        for (const struct wait_queue *queue = first; queue; queue = queue->next)
+            check_queue(queue, key);
 }

@@ -11,9 +11,9 @@
 #include "base/buf.h"
 #include "base/map.h"
 
-struct wait_table {       /* {0} is empty */
+struct wait_table {    /* {0} is empty */
     struct map queues; /* by a hash of the key */
-    uint32_t count;  /* waiters */
+    uint32_t count;    /* waiters */
 };
 
 struct waiter;
@@ -24,8 +24,8 @@ struct waits_item {
 };
 
 /* since: when it began to wait, by the caller's clock. It is there until it is dropped. */
-struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since, const struct waits_item *item,
-                         uint32_t items);
+struct waiter *waits_add(struct wait_table *w, void *owner, uint64_t since,
+                         const struct waits_item *item, uint32_t items);
 void waits_drop(struct wait_table *w, struct waiter *x);
 
 /* Calls wake for each that is to be woken, which drops that one, or leaves it where it stands, and

@@ -16,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define WORKERS_MAX     64
+#define WORKERS_MAX  64
 #define SEED_SECONDS 600 /* a seed that takes longer has hung */
 
 #ifdef SYNOD_MUTANTS
@@ -117,7 +117,8 @@ struct worker {
     uint64_t next; /* the seed that it is at */
 };
 
-static void worker_main(const struct settings *s, uint64_t seed, uint64_t end, uint64_t stride, int fd)
+static void worker_main(const struct settings *s, uint64_t seed, uint64_t end, uint64_t stride,
+                        int fd)
 {
     for (; seed < end; seed += stride) {
         struct sim_result r;
@@ -207,7 +208,8 @@ static void seeds_run(const struct settings *s, uint64_t end, double deadline, s
         struct pollfd fds[WORKERS_MAX];
         nfds_t count = 0;
         for (uint64_t i = 0; i < stride; i++)
-            if (workers[i].pid) fds[count++] = (struct pollfd){.fd = workers[i].fd, .events = POLLIN};
+            if (workers[i].pid)
+                fds[count++] = (struct pollfd){.fd = workers[i].fd, .events = POLLIN};
         if (count == 0) break;
         if (poll(fds, count, 1000) < 0 && errno != EINTR) break;
         nfds_t at = 0;

@@ -107,7 +107,8 @@ static bool exit_message_has(const struct member *m, const char *text)
 static bool exit_is_expected(struct member *m)
 {
     struct sim *s = m->s;
-    if (exit_message_has(m, "was removed from the cluster") && m->id && (s->removed_ids >> m->id & 1)) {
+    if (exit_message_has(m, "was removed from the cluster") && m->id &&
+        (s->removed_ids >> m->id & 1)) {
         SIM_COUNT(s, removed);
         m->state = MEMBER_IDLE;
         return true;
@@ -126,7 +127,8 @@ void member_died(void *ctx, uint32_t host)
     m->killed_in_write = m->exit_message[0] == 0; /* nobody called fatal: the world ended it */
     member_reap(m, WORLD_EXIT);
     if (!m->may_exit && !m->damaged && !m->killed_in_write && !exit_is_expected(m))
-        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u ended itself without cause: %s", host + 1, m->exit_message);
+        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u ended itself without cause: %s", host + 1,
+                 m->exit_message);
     if (m->state == MEMBER_DOWN) nemesis_on_node_exit(s->nemesis, m);
 }
 
@@ -180,18 +182,21 @@ void member_save_disk(struct member *m)
     m->copy->engine = engine_mem_disk_copy(m->disk);
     m->copy->start_count = m->start_count;
     m->copy->id = m->id;
-    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->copy->dropped_id_max[g] = m->observed[g].dropped_id_max;
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++)
+        m->copy->dropped_id_max[g] = m->observed[g].dropped_id_max;
 }
 
 bool member_may_roll_back(struct member *m)
 {
     const struct sim *s = m->s;
-    if (!m->copy || m->copy->start_count == m->start_count || m->copy->id != m->id || m->state != MEMBER_UP)
+    if (!m->copy || m->copy->start_count == m->start_count || m->copy->id != m->id ||
+        m->state != MEMBER_UP)
         return false;
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *o = &s->member[i];
         bool present = o != m && o->id && !(s->lost_ids >> o->id & 1) && o->state != MEMBER_IDLE;
-        if (present && (o->state != MEMBER_UP || !node_knows_incarnation(o->node, m->node))) return false;
+        if (present && (o->state != MEMBER_UP || !node_knows_incarnation(o->node, m->node)))
+            return false;
     }
     return true;
 }
@@ -204,7 +209,8 @@ void member_roll_back_disk(struct member *m)
     world_restore_disk(m->s->w, m->host, m->copy->files);
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_copy(m->copy->engine);
-    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) m->observed[g].dropped_id_max = m->copy->dropped_id_max[g];
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++)
+        m->observed[g].dropped_id_max = m->copy->dropped_id_max[g];
     world_log(m->s->w, m->host, "its disk is as it was in life %u", m->copy->start_count);
 }
 
@@ -212,8 +218,8 @@ void members_init(struct sim *s)
 {
     size_t at = 0;
     for (uint32_t i = 0; i < s->initial_nodes; i++)
-        at += (size_t)snprintf(s->initial_cluster + at, sizeof s->initial_cluster - at, "%s10.0.0.%u:17000",
-                               i ? "," : "", i + 1);
+        at += (size_t)snprintf(s->initial_cluster + at, sizeof s->initial_cluster - at,
+                               "%s10.0.0.%u:17000", i ? "," : "", i + 1);
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct member *m = &s->member[i];
         *m = (struct member){.s = s, .host = i, .config = s->knobs};
@@ -265,7 +271,7 @@ static void observe_serving(struct sim *s, const struct member *m, uint32_t g, p
 }
 
 static void observe_config(struct sim *s, struct member *m, uint32_t g,
-                        const struct node_group_view *v)
+                           const struct node_group_view *v)
 {
     struct replica_observation *observed = &m->observed[g];
     bool first = !observed->config.count, kept = !v->installing && v->flushed >= v->config_position;
@@ -299,10 +305,12 @@ void member_refresh_configs(struct member *m)
             observe_config(m->s, m, g, &v);
 }
 
-static void check_monotonic(struct sim *s, struct member *m, uint32_t g, const struct node_group_view *v)
+static void check_monotonic(struct sim *s, struct member *m, uint32_t g,
+                            const struct node_group_view *v)
 {
     struct replica_observation *observed = &m->observed[g];
-    if (observed->seen_replica != v->replica) observed->chosen = observed->promised = observed->flushed = 0;
+    if (observed->seen_replica != v->replica)
+        observed->chosen = observed->promised = observed->flushed = 0;
     observed->seen_replica = v->replica;
     if (v->chosen < observed->chosen || v->promised < observed->promised ||
         (!v->installing && v->flushed < observed->flushed))
@@ -488,7 +496,8 @@ void members_check_invariants(struct sim *s)
         for (uint32_t g = 0; g < s->groups; g++) observe_group(s, m, g);
         check_ranges_disjoint(s, m);
         if (world_write_failed(s->w, i))
-            sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u goes on after a failed write of its log", i + 1);
+            sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u goes on after a failed write of its log",
+                     i + 1);
         world_enter(s->w, i);
         node_check(m->node);
         world_leave(s->w, i);

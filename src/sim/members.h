@@ -31,16 +31,16 @@ struct faulty_engine {
     struct engine *inner;
     struct sim *s;
     struct member *m;
-    uint32_t full_ppm; /* an ingest finds the disk full */
-    uint32_t fail_ppm; /* an ingest fails, which ends the node; also of its next lives */
-    bool awaits_reopen;         /* it was mended: nothing is taken until it is opened anew */
+    uint32_t full_ppm;  /* an ingest finds the disk full */
+    uint32_t fail_ppm;  /* an ingest fails, which ends the node; also of its next lives */
+    bool awaits_reopen; /* it was mended: nothing is taken until it is opened anew */
 };
 
 /* A group on a member: its replica, if there is one, as it said and as it was last seen. */
 struct replica_observation {
-    uint16_t replica; /* 0: none in this life */
-    uint16_t dropped_id_max;  /* ids up to it were dropped from this disk: none may come back */
-    uint64_t applied; /* what its state is */
+    uint16_t replica;        /* 0: none in this life */
+    uint16_t dropped_id_max; /* ids up to it were dropped from this disk: none may come back */
+    uint64_t applied;        /* what its state is */
     uint64_t chosen, promised, flushed; /* last seen, of the replica `seen`, in this life */
     uint16_t seen_replica;
     uint64_t row_epoch;       /* of the group's row in the member's map, last seen, in this life */
@@ -56,7 +56,7 @@ struct replica_observation {
 struct member {
     struct sim *s;
     uint32_t host;
-    uint16_t id;   /* in the cluster, as last seen; 0: none yet */
+    uint16_t id;          /* in the cluster, as last seen; 0: none yet */
     uint16_t previous_id; /* its id before its disk was replaced */
     enum member_state state;
     struct node *node;
@@ -67,13 +67,13 @@ struct member {
     char listen[32], peer[32], join[32];
     uint32_t start_count;
     bool has_participated; /* in whatever life */
-    bool isolated;      /* cut off in the end */
-    bool behind;    /* it was given up, and has not been seen with everything since */
-    bool damaged;   /* part of its data was damaged, or all of it taken away */
+    bool isolated;         /* cut off in the end */
+    bool behind;           /* it was given up, and has not been seen with everything since */
+    bool damaged;          /* part of its data was damaged, or all of it taken away */
     bool store_corrupt;    /* part of its store could not be read: see member_is_whole */
-    bool may_exit;   /* this life may end by itself: its disk fails */
-    bool stopping;  /* asked to stop */
-    bool killed_in_write;       /* this life was ended by the world in the midst of a blocking write */
+    bool may_exit;         /* this life may end by itself: its disk fails */
+    bool stopping;         /* asked to stop */
+    bool killed_in_write;  /* this life was ended by the world in the midst of a blocking write */
     char exit_message[200];
     struct replica_observation observed[SIM_GROUPS_MAX];
 };
@@ -94,8 +94,8 @@ struct agreed_log {
     bool known;
     uint64_t start, last; /* positions (start, last] are agreed */
     struct paxos_id start_id;
-    struct paxos_id config; /* in force */
-    struct agreed_entry *entry;   /* [position - start - 1] */
+    struct paxos_id config;     /* in force */
+    struct agreed_entry *entry; /* [position - start - 1] */
     uint64_t capacity;
 };
 
@@ -123,11 +123,11 @@ struct sim {
     struct sim_result *result;
     struct world *w;
     struct prng random;
-    bool stop;                /* a failure was found */
-    bool faults_ended;                /* no more faults */
-    bool elastic;             /* nodes come and go */
+    bool stop;                     /* a failure was found */
+    bool faults_ended;             /* no more faults */
+    bool elastic;                  /* nodes come and go */
     uint32_t initial_nodes, nodes; /* hosts 0 to founders - 1 found it, up to nodes - 1 may join */
-    bool witness;             /* the first that may join is a witness node */
+    bool witness;                  /* the first that may join is a witness node */
     uint32_t initial_groups, groups, clients_host; /* groups: as many as anybody knows of */
     uint8_t node_state[64];                        /* [id], as the newest map had it */
     uint64_t lost_ids;    /* bit per node id: its disk is gone, or damaged */
@@ -143,13 +143,13 @@ struct sim {
     struct history history;
     struct nemesis *nemesis;
     struct registers *registers;
-    struct bank *bank;          /* NULL: this seed has none */
-    struct snapshot_workload *snapshots;          /* NULL: this seed has none */
-    struct job_workload *jobs;      /* the same */
-    struct append_workload *append; /* NULL: this seed has none */
+    struct bank *bank;                   /* NULL: this seed has none */
+    struct snapshot_workload *snapshots; /* NULL: this seed has none */
+    struct job_workload *jobs;           /* the same */
+    struct append_workload *append;      /* NULL: this seed has none */
     struct retry_workload *retries;      /* the same */
-    struct queues *queues;      /* the same */
-    struct readers *readers;    /* the same */
+    struct queues *queues;               /* the same */
+    struct readers *readers;             /* the same */
     struct visibility_workload *visibility;
     struct pubsub_workload *pubsub;
     struct overload_workload *overload;
@@ -182,7 +182,8 @@ void members_check_invariants(
 void members_print(struct sim *s);
 void member_refresh_configs(struct member *m);
 struct node *members_newest_map(const struct sim *s);
-const struct paxos_config *members_newest_config(const struct sim *s, uint32_t group, uint64_t *position);
+const struct paxos_config *members_newest_config(const struct sim *s, uint32_t group,
+                                                 uint64_t *position);
 /* It can read all that it has, and has what its groups have: else the others are to keep theirs. */
 bool member_store_is_intact(struct member *m);
 bool members_may_lose(struct sim *s, const struct member *m);
@@ -196,13 +197,13 @@ void faulty_engine_close(struct member *m);
 
 /* agreement.c */
 void agreement_init(struct agreement *a, uint32_t groups,
-                uint64_t start_position); /* those that are founded */
-void agreement_on_replica_event(struct member *m, enum node_replica_event event, uint32_t group, uint16_t replica,
-                   uint64_t position, struct paxos_id last_valid);
+                    uint64_t start_position); /* those that are founded */
+void agreement_on_replica_event(struct member *m, enum node_replica_event event, uint32_t group,
+                                uint16_t replica, uint64_t position, struct paxos_id last_valid);
 /* Was the entry there a configuration that came into force, or is it the group's first? */
 bool agreement_is_config_position(const struct agreement *a, uint32_t group, uint64_t position);
-void agreement_on_applied(struct member *m, uint32_t group, const struct paxos_entry *entry, bool valid,
-                   uint64_t effects_hash);
+void agreement_on_applied(struct member *m, uint32_t group, const struct paxos_entry *entry,
+                          bool valid, uint64_t effects_hash);
 void agreement_deinit(struct agreement *a);
 
 /* nemesis.c */
@@ -210,7 +211,7 @@ struct nemesis *nemesis_new(struct sim *s);
 void nemesis_free(struct nemesis *n);
 void nemesis_start(struct nemesis *n);
 void nemesis_on_node_exit(struct nemesis *n,
-                       struct member *m); /* it ended by itself: start it again some time */
+                          struct member *m); /* it ended by itself: start it again some time */
 /* It asks to be started anew. */
 void nemesis_graceful_restart(struct nemesis *n, struct member *m);
 /* Ends all faults; starts what is down and not lost. keep_down: a host that stays cut off, or

@@ -22,10 +22,10 @@
 /* Five cuts of 10 s each may fail; who is silent has 30 s. */
 #define JOBS_BOUND (12 * LIVENESS_BOUND)
 /* A node that missed an end keeps outputs for a minute. */
-#define CLEANUP_BOUND   (9 * LIVENESS_BOUND)
+#define CLEANUP_BOUND     (9 * LIVENESS_BOUND)
 #define CHECK_INTERVAL    (5 * MILLISECOND)
-#define CONVERGENCE_BOUND  (60 * SECOND)
-#define TICKS_DEFAULT 20000
+#define CONVERGENCE_BOUND (60 * SECOND)
+#define TICKS_DEFAULT     20000
 
 const char *const sim_mode_names[] = {"swarm", "calm",   "crashes", "network",
                                       "disks", "clocks", "elastic", NULL};
@@ -33,11 +33,16 @@ const char *const sim_mode_names[] = {"swarm", "calm",   "crashes", "network",
 const char *sim_class_name(enum sim_class class)
 {
     static const char *const names[SIM_CLASSES] = {
-        [SIM_PASSED] = "passed",          [SIM_AGREEMENT] = "agreement",
-        [SIM_LINEARIZABILITY] = "linearizability", [SIM_ATOMICITY] = "atomicity",
-        [SIM_ISOLATION] = "isolation",    [SIM_DIVERGED] = "diverged",
-        [SIM_LIVENESS] = "liveness",         [SIM_UNEXPECTED_EXIT] = "ended",
-        [SIM_PROTOCOL] = "protocol",      [SIM_NONDETERMINISM] = "determinism",
+        [SIM_PASSED] = "passed",
+        [SIM_AGREEMENT] = "agreement",
+        [SIM_LINEARIZABILITY] = "linearizability",
+        [SIM_ATOMICITY] = "atomicity",
+        [SIM_ISOLATION] = "isolation",
+        [SIM_DIVERGED] = "diverged",
+        [SIM_LIVENESS] = "liveness",
+        [SIM_UNEXPECTED_EXIT] = "ended",
+        [SIM_PROTOCOL] = "protocol",
+        [SIM_NONDETERMINISM] = "determinism",
         [SIM_ASSERTED] = "assertion",
     };
     return names[class];
@@ -93,9 +98,10 @@ static void draw_elastic(struct sim *s)
     SIM_COUNT(s, elastic);
 }
 
-/* In three runs of eight the counters start just below 2^16, 2^31 or 2^32 (docs/reference/limits.md). A short
- * distance lets slow counters cross, such as restarts; a long one lets fast ones cross in mid-run.
- * The dice are a hash of the seed, so that the other runs are the same as without this knob. */
+/* In three runs of eight the counters start just below 2^16, 2^31 or 2^32
+ * (docs/reference/limits.md). A short distance lets slow counters cross, such as restarts; a long
+ * one lets fast ones cross in mid-run. The dice are a hash of the seed, so that the other runs are
+ * the same as without this knob. */
 static void draw_counter_start(struct sim *s)
 {
     static const unsigned bits[] = {16, 31, 32}, distance[] = {2, 3, 6, 40, 300};
@@ -173,8 +179,8 @@ static void start_one(void *ctx)
     struct member *m = ctx;
     if (m->state != MEMBER_DOWN || m->start_count) return;
     if (!member_start(m))
-        sim_fail(m->s, SIM_UNEXPECTED_EXIT, "node %u does not start for the first time: %s", m->host + 1,
-                 m->exit_message);
+        sim_fail(m->s, SIM_UNEXPECTED_EXIT, "node %u does not start for the first time: %s",
+                 m->host + 1, m->exit_message);
 }
 
 /* The witness comes early, so that it is there when things go wrong. */
@@ -226,7 +232,8 @@ static uint32_t draw_isolated_host(struct sim *s)
     uint32_t host = (uint32_t)draw(s, 0, s->nodes - 1);
     const struct member *m = &s->member[host];
     if (s->options.mode == SIM_CALM || draw(s, 0, 1)) return UINT32_MAX;
-    if (m->damaged || m->state == MEMBER_IDLE || !members_may_lose(s, m) || any_replica_installing(s))
+    if (m->damaged || m->state == MEMBER_IDLE || !members_may_lose(s, m) ||
+        any_replica_installing(s))
         return UINT32_MAX;
     SIM_COUNT(s, core_only);
     return host;
@@ -239,8 +246,10 @@ static bool registers_done(struct sim *s, char *missing, size_t size)
 
 static bool clients_done(struct sim *s, char *missing, size_t size)
 {
-    return bank_made_progress(s->bank, missing, size) && append_made_progress(s->append, missing, size) &&
-           retry_workload_made_progress(s->retries, missing, size) && snapshot_workload_made_progress(s->snapshots, missing, size) &&
+    return bank_made_progress(s->bank, missing, size) &&
+           append_made_progress(s->append, missing, size) &&
+           retry_workload_made_progress(s->retries, missing, size) &&
+           snapshot_workload_made_progress(s->snapshots, missing, size) &&
            queues_made_progress(s->queues, missing, size) &&
            readers_made_progress(s->readers, missing, size) &&
            overload_made_progress(s->overload, missing, size) &&
@@ -383,14 +392,15 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     s->jobs = job_workload_new(s);
     for (uint32_t i = 0; i < s->initial_nodes; i++)
         world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
-    if (s->witness) world_after(s->w, draw(s, 0, 2 * SECOND), join_witness, &s->member[s->initial_nodes]);
+    if (s->witness)
+        world_after(s->w, draw(s, 0, 2 * SECOND), join_witness, &s->member[s->initial_nodes]);
     world_after(s->w, CHECK_INTERVAL, check_invariants, s);
     world_log(
         s->w, s->clients_host,
         "%u nodes, %u spare%s, %u groups, %s reads, lease %u ms, election %u ms, heartbeat %u "
         "ms, drift %u ppm",
-        s->initial_nodes, s->nodes - s->initial_nodes, s->witness ? " (one a witness)" : "", s->groups,
-        s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum", s->knobs.lease_ms,
+        s->initial_nodes, s->nodes - s->initial_nodes, s->witness ? " (one a witness)" : "",
+        s->groups, s->knobs.read_mode == NODE_READ_LEASE ? "lease" : "quorum", s->knobs.lease_ms,
         s->knobs.election_ms, s->knobs.heartbeat_ms, s->knobs.drift_ppm);
     if (s->knobs.age.counters)
         world_log(s->w, s->clients_host, "counters start at %llu, replica ids at %u",

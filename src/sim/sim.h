@@ -15,16 +15,16 @@
 
 enum sim_class {
     SIM_PASSED,
-    SIM_AGREEMENT, /* two replicas applied different things, or not in order */
-    SIM_LINEARIZABILITY,    /* a history has no linearization: a lost write, a stale read */
+    SIM_AGREEMENT,       /* two replicas applied different things, or not in order */
+    SIM_LINEARIZABILITY, /* a history has no linearization: a lost write, a stale read */
     SIM_ATOMICITY, /* a transaction was done in part, twice, or seen so; an acknowledged one lost */
     SIM_ISOLATION, /* transactions on lists saw each other in a way that no order explains */
     SIM_DIVERGED,  /* replicas at the same position hold different data */
-    SIM_LIVENESS,     /* no progress although a majority is well */
-    SIM_UNEXPECTED_EXIT,     /* a node ended itself, or does not start, without cause */
-    SIM_PROTOCOL,  /* a reply no client would understand */
-    SIM_NONDETERMINISM,    /* the same seed made two different runs */
-    SIM_ASSERTED,  /* an assertion failed or the process crashed (seen from outside) */
+    SIM_LIVENESS,  /* no progress although a majority is well */
+    SIM_UNEXPECTED_EXIT, /* a node ended itself, or does not start, without cause */
+    SIM_PROTOCOL,        /* a reply no client would understand */
+    SIM_NONDETERMINISM,  /* the same seed made two different runs */
+    SIM_ASSERTED,        /* an assertion failed or the process crashed (seen from outside) */
     SIM_CLASSES,
 };
 const char *sim_class_name(enum sim_class class);

@@ -87,7 +87,8 @@ static inline void node_prefetch(const struct btree_node *n)
 }
 
 /* Which child of an inner node may hold the key: separators are the least key on their right. */
-static inline struct btree_node *child_for(const struct btree_node *n, struct bytes key, unsigned *at)
+static inline struct btree_node *child_for(const struct btree_node *n, struct bytes key,
+                                           unsigned *at)
 {
     bool equal;
     *at = node_find(n, key, &equal);
@@ -104,7 +105,8 @@ static void node_share(struct btree_node *n, size_t shared)
 {
     if (n->count && shared > 0) memcpy(n->prefix, btree_record_key_at(n->record[0]), shared);
     n->shared = (uint8_t)shared;
-    for (unsigned i = 0; i < n->count; i++) n->head[i] = head_of(btree_record_key(n->record[i]), shared);
+    for (unsigned i = 0; i < n->count; i++)
+        n->head[i] = head_of(btree_record_key(n->record[i]), shared);
 }
 
 static size_t shared_size(struct bytes a, struct bytes b)
@@ -119,7 +121,8 @@ static size_t shared_size(struct bytes a, struct bytes b)
 static void node_reshare(struct btree_node *n)
 {
     if (n->count < 2) return;
-    size_t shared = shared_size(btree_record_key(n->record[0]), btree_record_key(n->record[n->count - 1]));
+    size_t shared =
+        shared_size(btree_record_key(n->record[0]), btree_record_key(n->record[n->count - 1]));
     if (shared > n->shared) node_share(n, shared);
 }
 
@@ -183,7 +186,7 @@ static struct btree_record *separator_new(struct btree *t, struct bytes left, st
 
 /* A full leaf becomes two. Keys that come in rising order leave full leaves behind. */
 static struct btree_record *leaf_split(struct btree *t, struct btree_leaf *l, struct bytes key,
-                                 struct btree_node **right)
+                                       struct btree_node **right)
 {
     unsigned last = l->node.count - 1u;
     bool appending = !l->next && bytes_compare(key, btree_record_key(l->node.record[last])) > 0;
@@ -194,14 +197,16 @@ static struct btree_record *leaf_split(struct btree *t, struct btree_leaf *l, st
     if (r->next) r->next->prev = r;
     l->next = r;
     *right = &r->node;
-    struct btree_record *separator = separator_new(t, btree_record_key(l->node.record[l->node.count - 1]),
-                                             btree_record_key(r->node.record[0]));
+    struct btree_record *separator =
+        separator_new(t, btree_record_key(l->node.record[l->node.count - 1]),
+                      btree_record_key(r->node.record[0]));
     node_reshare(&l->node);
     node_reshare(&r->node);
     return separator;
 }
 
-static struct btree_record *inner_split(struct btree *t, struct btree_inner *l, struct btree_node **right)
+static struct btree_record *inner_split(struct btree *t, struct btree_inner *l,
+                                        struct btree_node **right)
 {
     struct btree_inner *r = inner_new(t);
     unsigned middle = l->node.count / 2u;
@@ -220,7 +225,7 @@ static void child_split(struct btree *t, struct btree_inner *p, unsigned at, str
 {
     struct btree_node *child = p->child[at], *right;
     struct btree_record *separator = child->leaf ? leaf_split(t, leaf_of(child), key, &right)
-                                           : inner_split(t, inner_of(child), &right);
+                                                 : inner_split(t, inner_of(child), &right);
     memmove(p->child + at + 2, p->child + at + 1, (p->node.count - at) * sizeof *p->child);
     node_open(&p->node, at, btree_record_key(separator));
     p->node.record[at] = separator;

@@ -11,7 +11,7 @@
 #include "base/bytes.h"
 #include "store/slab.h"
 
-#define BTREE_FANOUT        61u /* a leaf is 1 KiB */
+#define BTREE_FANOUT     61u /* a leaf is 1 KiB */
 #define BTREE_PREFIX_MAX 28u
 
 /* A version of a key, one block: this head, the older version's address if has_older, the key, the

@@ -209,7 +209,8 @@ uint64_t cache_reserve(struct value_cache *c, struct bytes key)
 {
     struct entry *e = c->count ? *entry_find(c, key, hash64(key, 0)) : NULL;
     if (e)
-        return e->state == ENTRY_RESERVED ? e->reservation : 0; /* what others fetched meanwhile stays */
+        return e->state == ENTRY_RESERVED ? e->reservation
+                                          : 0; /* what others fetched meanwhile stays */
     e = entry_new(key, (struct bytes){0}, ENTRY_RESERVED);
     uint64_t reservation = e->reservation = ++c->reservation;
     entry_link(c, e);

@@ -26,7 +26,8 @@ enum cache_result cache_get(struct value_cache *c, struct bytes key, struct byte
  * space_cache_turn. */
 struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes value, bool absent);
 void cache_invalidate(struct value_cache *c, struct bytes key);
-void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi); /* O(entries) */
+void cache_invalidate_range(struct value_cache *c, struct bytes lo,
+                            struct bytes hi); /* O(entries) */
 /* A ticket for cache_fill_reserved, which fills only if nothing was written to the key since; 0: it
  * is cached already. */
 uint64_t cache_reserve(struct value_cache *c, struct bytes key);

@@ -1,7 +1,7 @@
-/* The ordered store at the bottom of a node: sorted files that were flushed from memory (engine_rocks.c:
- * RocksDB; engine_mem.c: the simulator's twin). It takes whole sorted batches only; what it holds is
- * therefore known exactly: per group, everything up to the applied position that travelled with the
- * last batch. It has no write-ahead log; the paxos log is it.
+/* The ordered store at the bottom of a node: sorted files that were flushed from memory
+ * (engine_rocks.c: RocksDB; engine_mem.c: the simulator's twin). It takes whole sorted batches
+ * only; what it holds is therefore known exactly: per group, everything up to the applied position
+ * that travelled with the last batch. It has no write-ahead log; the paxos log is it.
  *
  * Threads: get and iter are the reactor's with block = false, and any thread's with block = true
  * (an iterator may go from thread to thread, one at a time); ingest runs on a pool thread. Groups
@@ -46,8 +46,8 @@ struct engine_ops {
     /* FOUND: *value, cleared first, holds the value. Else it is empty. */
     enum engine_result (*get)(struct engine *e, struct bytes key, bool block, struct buf *value);
     /* The same, with blocking, in a snapshot. Unlike a scan, it fills the cache. */
-    enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at, struct bytes key,
-                                 struct buf *value);
+    enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at,
+                                 struct bytes key, struct buf *value);
     /* Keys in [lo, hi), rising, or falling if reverse. lo and hi are copied. The iterator sees the
      * state at its creation. FOUND: *out is one to free; else *out is NULL. */
     enum engine_result (*iter_new)(struct engine *e, struct bytes lo, struct bytes hi, bool reverse,
@@ -55,8 +55,8 @@ struct engine_ops {
     /* As iter_new, rising and blocking, for who reads much of it once: caches stay as they are.
      * What it may still read is kept on disk while it lives. at: the state that it sees; NULL: as
      * it is now. */
-    enum engine_result (*scan_new)(struct engine *e, const struct engine_snapshot *at, struct bytes lo,
-                                   struct bytes hi, struct engine_iter **out);
+    enum engine_result (*scan_new)(struct engine *e, const struct engine_snapshot *at,
+                                   struct bytes lo, struct bytes hi, struct engine_iter **out);
     /* The state as it is now, kept on disk until it is freed, which is before the engine is closed.
      * Neither waits for the disk. Scans of it may be made and read on any thread. */
     struct engine_snapshot *(*snapshot_new)(struct engine *e);

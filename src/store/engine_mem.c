@@ -411,7 +411,8 @@ static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
         if (!damage->lo.size) buf_append_bytes(&damage->lo, item_key(a->item[i]));
         buf_clear(&damage->hi);
         buf_append_bytes(&damage->hi, item_key(a->item[i]));
-        (void)snprintf(damage->description, sizeof damage->description, "a part of the store is damaged");
+        (void)snprintf(damage->description, sizeof damage->description,
+                       "a part of the store is damaged");
     }
     *cursor = end < a->count ? end : 0;
     pthread_mutex_unlock(&d->lock);

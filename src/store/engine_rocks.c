@@ -37,21 +37,22 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define FILE_BYTES      (64u << 20)
-#define LEVEL_BYTES     (256u << 20)
-#define NEVER           (1 << 20) /* a number of files no trigger reaches */
-#define SCAN_READAHEAD_BYTES      (1u << 20)
-#define SCAN_YIELD_ROWS   512u /* rows: some 300 microseconds */
-#define READ_TIER_CACHE 1    /* rocksdb::kBlockCacheTier */
-#define RESERVE_FILE    "reserve"
-#define RESERVE_BYTES   (16u << 20)
-#define MANIFEST_RESERVE_BYTES   (8u << 20) /* for what RocksDB says about its files; 4 MiB and a bit */
-#define WIPE_LARGE      10000u     /* deletions that are worth a merge of their own */
-#define DELETED_WINDOW  4096u      /* a file with this many keys in a row, */
-#define DELETED_MANY    3072u      /* of which this many are deletions, is merged soon */
-#define CACHE_SPARE     (32u << 20)
-#define ROW_LARGE       (16u << 10)
-#define DAMAGED_MAX     64u
+#define FILE_BYTES           (64u << 20)
+#define LEVEL_BYTES          (256u << 20)
+#define NEVER                (1 << 20) /* a number of files no trigger reaches */
+#define SCAN_READAHEAD_BYTES (1u << 20)
+#define SCAN_YIELD_ROWS      512u /* rows: some 300 microseconds */
+#define READ_TIER_CACHE      1    /* rocksdb::kBlockCacheTier */
+#define RESERVE_FILE         "reserve"
+#define RESERVE_BYTES        (16u << 20)
+#define MANIFEST_RESERVE_BYTES                                                                     \
+    (8u << 20)                /* for what RocksDB says about its files; 4 MiB and a bit */
+#define WIPE_LARGE     10000u /* deletions that are worth a merge of their own */
+#define DELETED_WINDOW 4096u  /* a file with this many keys in a row, */
+#define DELETED_MANY   3072u  /* of which this many are deletions, is merged soon */
+#define CACHE_SPARE    (32u << 20)
+#define ROW_LARGE      (16u << 10)
+#define DAMAGED_MAX    64u
 
 struct engine_rocks {
     struct engine engine;
@@ -69,8 +70,8 @@ struct engine_rocks {
     void (*fatal)(void *ctx, const char *why);
     void *ctx;
     pthread_rwlock_t ingest_lock; /* shared by ingests; over `over` */
-    bool needs_reopen;               /* it is to be opened anew first: see rocks_mend */
-    pthread_mutex_t lock;    /* over what follows */
+    bool needs_reopen;            /* it is to be opened anew first: see rocks_mend */
+    pthread_mutex_t lock;         /* over what follows */
     uint64_t file_number, ingests, misses, errors, scrubbed;
     uint64_t damaged[DAMAGED_MAX]; /* files, by number */
     uint32_t damaged_count;
@@ -84,8 +85,8 @@ struct engine_iter {
     struct buf lo, hi;
     struct buf from; /* where to start, if not at lo */
     bool reverse, started;
-    bool from_snapshot;      /* of a kept state: what computes reads it */
-    unsigned steps; /* wraps */
+    bool from_snapshot; /* of a kept state: what computes reads it */
+    unsigned steps;     /* wraps */
 };
 
 struct engine_snapshot {
@@ -419,7 +420,8 @@ static void reserve_create(const struct engine_rocks *r)
     struct buf name = {0};
     struct stat st;
     reserve_name(r, &name);
-    if (stat((const char *)name.data, &st) != 0 && disk_free_bytes(r->path) >= 4ull * RESERVE_BYTES) {
+    if (stat((const char *)name.data, &st) != 0 &&
+        disk_free_bytes(r->path) >= 4ull * RESERVE_BYTES) {
         int fd = open((const char *)name.data, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
         if (fd >= 0 && fallocate(fd, 0, 0, RESERVE_BYTES) != 0)
             (void)unlink((const char *)name.data);
@@ -437,7 +439,9 @@ static uint64_t compaction_budget(void *ctx)
     bool damaged = r->damaged_count > 0;
     pthread_mutex_unlock(&r->lock);
     /* The other half is left for flushes and for errors of the estimate. */
-    return damaged || free_bytes < MANIFEST_RESERVE_BYTES ? 0 : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
+    return damaged || free_bytes < MANIFEST_RESERVE_BYTES
+               ? 0
+               : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
 }
 
 /* How much a merge of this file is worth. In the last level there is nothing below to delete. A
@@ -665,8 +669,8 @@ static void damage_note(struct engine_rocks *r, const rocksdb_livefiles_t *files
                *hi = rocksdb_livefiles_largestkey(files, i, &hi_size);
     buf_append(&damage->lo, lo, lo_size);
     buf_append(&damage->hi, hi, hi_size);
-    (void)snprintf(damage->description, sizeof damage->description, "sorted file %06llu of the store is damaged",
-                   (unsigned long long)number);
+    (void)snprintf(damage->description, sizeof damage->description,
+                   "sorted file %06llu of the store is damaged", (unsigned long long)number);
     rocks_note_error(r, damage->description, why);
     pthread_mutex_lock(&r->lock);
     bool known = false;
@@ -918,7 +922,7 @@ static void open_error(const char *path, const char *text, char *error, size_t e
 /* What was decided about damaged files in the last life: see rocks_repair.h. Before the store is
  * opened they are taken from it; then the rest is done. */
 static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char *error,
-                       size_t error_size)
+                         size_t error_size)
 {
     int failed;
     uint32_t count = 0;
@@ -932,7 +936,7 @@ static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char
 }
 
 static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *error,
-                        size_t error_size)
+                          size_t error_size)
 {
     uint32_t count, i = 0;
     const uint64_t *file = rocks_repair_files(m, &count);

@@ -52,7 +52,7 @@ struct layers {
 
     uint64_t applied;
     struct memtable *memtable;
-    struct parts split_parts;    /* split off recent, by falling lo */
+    struct parts split_parts;   /* split off recent, by falling lo */
     struct memtable *immutable; /* NULL, or what is on its way to the engine; no pending writes */
     struct flush flush;
     struct buf record;  /* as the engine has it */
@@ -145,8 +145,8 @@ static bool in_range(const struct layers *s, struct bytes key)
 /* ---- reading ---- */
 
 /* What the tables say of a key, a wipe counting as its deletion. NONE: ask the engine. */
-static enum memtable_result layers_lookup(const struct layers *s, struct bytes key, struct bytes *value,
-                                     uint64_t *position)
+static enum memtable_result layers_lookup(const struct layers *s, struct bytes key,
+                                          struct bytes *value, uint64_t *position)
 {
     const struct memtable *layer[] = {s->memtable, s->immutable};
     for (int i = 0; i < 2 && layer[i]; i++) {
@@ -161,7 +161,7 @@ static enum memtable_result layers_lookup(const struct layers *s, struct bytes k
 
 /* The engine's answer, through the cache. */
 static enum engine_result layers_get_engine(struct layers *s, struct bytes key, bool block,
-                                           struct bytes *value)
+                                            struct bytes *value)
 {
     switch (cache_get(s->cache, key, value)) {
     case CACHE_VALUE: return ENGINE_FOUND;
@@ -179,8 +179,8 @@ static enum engine_result layers_get_engine(struct layers *s, struct bytes key, 
     return result;
 }
 
-enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block, struct bytes *value,
-                                uint64_t *position)
+enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
+                                 struct bytes *value, uint64_t *position)
 {
     *value = (struct bytes){0};
     switch (layers_lookup(s, key, value, position)) {
@@ -192,7 +192,8 @@ enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
 }
 
 /* Puts all layers that are visible at `upto` into a merge. */
-static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint64_t upto, bool block)
+static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint64_t upto,
+                             bool block)
 {
     merge_iter_add_memtable(m, s->memtable, upto);
     if (memtable_last_wipe(s->memtable, upto)) return;
@@ -217,9 +218,9 @@ static enum engine_result merge_visit(struct merge_iter *m,
 }
 
 /* `m` is made with its range; the rest as space_range. */
-static enum engine_result layers_visit(struct layers *s, struct merge_iter *m, uint64_t upto, bool block,
-                                      bool (*each)(void *ctx, struct bytes key, struct bytes value),
-                                      void *ctx)
+static enum engine_result
+layers_visit(struct layers *s, struct merge_iter *m, uint64_t upto, bool block,
+             bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     ASSERT(m->hi.size > 0);
     if (bytes_compare(m->lo, m->hi) >= 0) return ENGINE_ABSENT;
@@ -228,9 +229,9 @@ static enum engine_result layers_visit(struct layers *s, struct merge_iter *m, u
 }
 
 enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes hi, bool reverse,
-                               bool block,
-                               bool (*each)(void *ctx, struct bytes key, struct bytes value),
-                               void *ctx)
+                                bool block,
+                                bool (*each)(void *ctx, struct bytes key, struct bytes value),
+                                void *ctx)
 {
     struct merge_iter m;
     merge_iter_init(&m, lo, hi, reverse);
@@ -239,7 +240,7 @@ enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes 
 
 enum engine_result
 layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool block,
-                    bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+                     bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     struct merge_iter m;
     merge_iter_init(&m, lo, hi, false);
@@ -252,8 +253,8 @@ struct layers_pin {
     struct engine *engine;
     struct engine_snapshot *snap;
     struct memtable *memtable, *immutable; /* NULL: none */
-    bool copied;                   /* recent is its own */
-    bool wiped[2];                 /* what lies below recent, or frozen, is hidden */
+    bool copied;                           /* recent is its own */
+    bool wiped[2];                         /* what lies below recent, or frozen, is hidden */
     uint64_t upto;
 };
 
@@ -326,7 +327,7 @@ static bool pin_merge_memtables(const struct layers_pin *p, struct merge_iter *m
 
 enum engine_result
 layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
-                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+                       bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     struct merge_iter m;
     if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
@@ -336,8 +337,8 @@ layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes
 }
 
 enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
-                                   bool (*each)(void *ctx, struct bytes key, struct bytes value),
-                                   void *ctx)
+                                    bool (*each)(void *ctx, struct bytes key, struct bytes value),
+                                    void *ctx)
 {
     struct merge_iter m;
     if (bytes_compare(lo, hi) >= 0) return ENGINE_ABSENT;
@@ -360,7 +361,8 @@ static enum engine_result pin_get_engine(const struct layers_pin *p, struct engi
 }
 
 /* As space_lookup. */
-static enum memtable_result pin_lookup(const struct layers_pin *p, struct bytes key, struct bytes *value)
+static enum memtable_result pin_lookup(const struct layers_pin *p, struct bytes key,
+                                       struct bytes *value)
 {
     const struct memtable *layer[] = {p->memtable, p->immutable};
     for (int i = 0; i < 2; i++) {
@@ -376,8 +378,8 @@ static enum memtable_result pin_lookup(const struct layers_pin *p, struct bytes 
 }
 
 enum engine_result layers_pin_get(const struct layers_pin *p, struct engine_iter **scan,
-                                 struct bytes lo, struct bytes hi, struct bytes key,
-                                 struct bytes *value)
+                                  struct bytes lo, struct bytes hi, struct bytes key,
+                                  struct bytes *value)
 {
     enum memtable_result found = pin_lookup(p, key, value);
     if (found == MEMTABLE_NONE) return pin_get_engine(p, scan, lo, hi, key, value);
@@ -471,7 +473,8 @@ static uint64_t count_tombstones(const struct layers *s, struct bytes lo, struct
         struct bytes key, value;
         enum memtable_result found;
         memtable_seek(layer[i], lo, ALL_VERSIONS, &c);
-        while ((found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE && bytes_compare(key, hi) < 0)
+        while ((found = memtable_next(&c, &key, &value)) != MEMTABLE_NONE &&
+               bytes_compare(key, hi) < 0)
             hidden += found == MEMTABLE_DELETED;
     }
     return hidden;
@@ -732,9 +735,11 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
 {
     struct buf lo = {0};
     ASSERT(bytes_compare(buf_bytes(&s->lo), at) < 0 && in_range(s, at));
-    ASSERT(!memtable_has_pending(s->memtable) && !bytes_equal(record_key, buf_bytes(&s->applied_key)));
+    ASSERT(!memtable_has_pending(s->memtable) &&
+           !bytes_equal(record_key, buf_bytes(&s->applied_key)));
     buf_append_bytes(&lo, at);
-    parts_add(&s->split_parts, &lo, &s->hi, memtable_last_wipe(s->memtable, ALL_VERSIONS) != 0, record_key, record);
+    parts_add(&s->split_parts, &lo, &s->hi, memtable_last_wipe(s->memtable, ALL_VERSIONS) != 0,
+              record_key, record);
     memtable_narrow(s->memtable, at);
     buf_deinit(&s->hi);
     s->hi = lo;
@@ -747,7 +752,8 @@ bool layers_has_wipe(const struct layers *s)
            (s->immutable && memtable_last_wipe(s->immutable, ALL_VERSIONS));
 }
 
-void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key, struct bytes record)
+void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key,
+                  struct bytes record)
 {
     const struct buf none = {0};
     ASSERT(bytes_compare(buf_bytes(&s->hi), new_hi) < 0);

@@ -8,8 +8,8 @@
  * that everything written at positions <= p is chosen and valid; entries at or below it may not be
  * dropped. A follower writes position p only when it applies p.
  *
- * Keys are full engine keys (shard/key_layout.h). All of a group's keys lie within its ranges [lo, hi),
- * given at creation.
+ * Keys are full engine keys (shard/key_layout.h). All of a group's keys lie within its ranges [lo,
+ * hi), given at creation.
  *
  * Within one position calls count in their order: a put before a wipe of the same entry is wiped, a
  * put after it is not.
@@ -62,10 +62,10 @@ void layers_get_backend(const struct layers *s, struct io **io, struct engine **
 /* ---- reading: newest first, pending included ---- */
 /* *position: where the key's latest version in memory (recent or frozen) was written, or the wipe
  * that hides it; else 0. So the reader knows whether it saw pending data. */
-enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block, struct bytes *value,
-                                uint64_t *position);
+enum engine_result layers_get_at(struct layers *s, struct bytes key, bool block,
+                                 struct bytes *value, uint64_t *position);
 static inline enum engine_result layers_get(struct layers *s, struct bytes key, bool block,
-                                           struct bytes *value)
+                                            struct bytes *value)
 {
     uint64_t position;
     return layers_get_at(s, key, block, value, &position);
@@ -74,13 +74,13 @@ static inline enum engine_result layers_get(struct layers *s, struct bytes key, 
  * FOUND: stopped by each; ABSENT: reached the end; MISS/E_IO: as engine.h, some may have been
  * visited. `each` may not write to the space; key and value are borrowed for the call. */
 enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes hi, bool reverse,
-                               bool block,
-                               bool (*each)(void *ctx, struct bytes key, struct bytes value),
-                               void *ctx);
+                                bool block,
+                                bool (*each)(void *ctx, struct bytes key, struct bytes value),
+                                void *ctx);
 /* The same of what is applied: pending writes are not seen. */
 enum engine_result
 layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool block,
-                    bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
+                     bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
 /* Reads the same with blocking on a pool thread, so that block = false will find it cached; `done`
  * later on the reactor. The space may be freed meanwhile, its cache and engine may not. lo and hi
  * stay the caller's to fill before and to free after. */
@@ -88,7 +88,8 @@ struct layers_fetch {
     struct buf lo, hi; /* hi empty: one key */
     bool reverse;      /* a range is read from its end */
     uint32_t limit;    /* live keys wanted at most; 0: all */
-    struct buf extra_keys; /* keys (blobs) that are wanted, too: the engine has them at hand afterwards */
+    struct buf
+        extra_keys; /* keys (blobs) that are wanted, too: the engine has them at hand afterwards */
     void (*done)(void *ctx, struct layers_fetch *f);
     void *ctx;
     enum engine_result result; /* FOUND or ABSENT: read; E_IO */
@@ -123,9 +124,10 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
  * `record_key` with the next flush that is begun. Nothing may be pending, and no wipe in memory,
  * which would hide what is taken over. */
 void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key,
-                 struct bytes record);
-bool layers_has_wipe(const struct layers *s);    /* a wipe waits for its flush, or is in it */
-bool layers_has_unflushed_split(const struct layers *s); /* such a record waits for its flush, or is in it */
+                  struct bytes record);
+bool layers_has_wipe(const struct layers *s); /* a wipe waits for its flush, or is in it */
+bool layers_has_unflushed_split(
+    const struct layers *s); /* such a record waits for its flush, or is in it */
 
 /* ---- kept states ---- */
 
@@ -143,22 +145,23 @@ bool layers_pin_detach(struct layers_pin *p);
 #define LAYERS_PIN_COPY_MAX (512u << 10)
 /* As space_range_applied, with blocking, of that state. Several may read at once. */
 enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
-                                   bool (*each)(void *ctx, struct bytes key, struct bytes value),
-                                   void *ctx);
+                                    bool (*each)(void *ctx, struct bytes key, struct bytes value),
+                                    void *ctx);
 /* One key of that state, for who looks up many of [lo, hi): `scan` is NULL at first, is kept from
  * call to call, and is let go of with space_pin_end. The value is borrowed until the next call. */
 enum engine_result layers_pin_get(const struct layers_pin *p, struct engine_iter **scan,
-                                 struct bytes lo, struct bytes hi, struct bytes key,
-                                 struct bytes *value);
+                                  struct bytes lo, struct bytes hi, struct bytes key,
+                                  struct bytes *value);
 void layers_pin_scan_end(const struct layers_pin *p, struct engine_iter *scan);
 /* Reads one key of that state into `value`, with blocking, and leaves its blocks in the engine's
  * cache. */
-enum engine_result layers_pin_fetch(const struct layers_pin *p, struct bytes key, struct buf *value);
+enum engine_result layers_pin_fetch(const struct layers_pin *p, struct bytes key,
+                                    struct buf *value);
 /* The same for a range, but of the pinned tables over the engine's present state. The rows need not
  * be those of one moment, so they are good only as hints. */
 enum engine_result
 layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
-                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
+                       bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
 
 /* An estimate of the bytes by which the engine's live data will shrink when the applied writes of
  * the recent table are flushed. It holds a pin: create and free it on the event loop. */

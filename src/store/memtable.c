@@ -23,7 +23,7 @@ struct marks {
 struct memtable {
     struct btree tree;
     struct slab slab;
-    uint64_t applied, last;  /* last: the highest position written */
+    uint64_t applied, last;        /* last: the highest position written */
     struct btree_record **pending; /* in the order of the calls: [pending_first, pending_end) */
     size_t pending_first, pending_end, pending_capacity;
     struct marks wipes, trash; /* positions never fall; of applied wipes only the newest is kept */
@@ -31,7 +31,7 @@ struct memtable {
     uint64_t *pins;            /* positions that are read, in no order */
     size_t pin_count;
     bool frozen, released;
-    bool ever_pinned;        /* versions that nobody reads any more may be left */
+    bool ever_pinned;      /* versions that nobody reads any more may be left */
     pthread_mutex_t mutex; /* of tree, chains and `frozen`, while a position is kept */
     uint64_t changes;      /* so often they were changed then */
 };
@@ -173,15 +173,15 @@ static void record_set_older(struct btree_record *r, struct btree_record *older)
 }
 
 static struct btree_record *record_new(struct memtable *t, uint64_t position, struct bytes key,
-                                 struct bytes value, bool deleted, struct btree_record *older)
+                                       struct bytes value, bool deleted, struct btree_record *older)
 {
     ASSERT(key.size < 1u << 30 && value.size <= UINT32_MAX);
     struct btree_record *r = slab_alloc(&t->slab, record_bytes(older, key.size, value.size));
     *r = (struct btree_record){.position = position,
-                         .value_size = (uint32_t)value.size,
-                         .key_size = (uint32_t)key.size & 0x3fffffff,
-                         .has_older = older != NULL,
-                         .deleted = deleted};
+                               .value_size = (uint32_t)value.size,
+                               .key_size = (uint32_t)key.size & 0x3fffffff,
+                               .has_older = older != NULL,
+                               .deleted = deleted};
     if (older) record_set_older(r, older);
     uint8_t *at = btree_record_key_at(r);
     if (key.size) memcpy(at, key.data, key.size);
@@ -250,8 +250,8 @@ static bool record_fits(const struct btree_record *r, uint64_t position, struct 
 }
 
 /* Puts a version on top of the chain in `slot`. */
-static void version_push(struct memtable *t, struct btree_record **slot, uint64_t position, struct bytes key,
-                         struct bytes value, bool deleted)
+static void version_push(struct memtable *t, struct btree_record **slot, uint64_t position,
+                         struct bytes key, struct bytes value, bool deleted)
 {
     struct btree_record *top = *slot;
     ASSERT(!top || top->position <= position);
@@ -275,8 +275,8 @@ static void memtable_note_position(struct memtable *t, uint64_t position)
     t->last = position;
 }
 
-static void memtable_write(struct memtable *t, uint64_t position, struct bytes key, struct bytes value,
-                        bool deleted)
+static void memtable_write(struct memtable *t, uint64_t position, struct bytes key,
+                           struct bytes value, bool deleted)
 {
     memtable_note_position(t, position);
     change_begin(t);
@@ -298,7 +298,8 @@ void memtable_del(struct memtable *t, uint64_t position, struct bytes key)
 static void wipes_collapse(struct memtable *t)
 {
     size_t applied = marks_upto(&t->wipes, t->applied);
-    if (applied == 0 || t->ever_pinned) return; /* who reads further back may be before the newest */
+    if (applied == 0 || t->ever_pinned)
+        return; /* who reads further back may be before the newest */
     uint64_t newest = t->wipes.list[applied - 1].position;
     marks_drop_front(&t->wipes, applied - 1, (struct bytes){0});
     marks_drop_front(&t->trash, marks_upto(&t->trash, newest - 1), buf_bytes(&t->hi));
@@ -359,7 +360,8 @@ static bool trash_remove_row(struct memtable *t, const struct mark *m)
 static void trash_remove_rows(struct memtable *t, uint64_t before)
 {
     for (size_t i = marks_upto(&t->trash, before); i < marks_upto(&t->trash, t->applied); i++)
-        for (int rows = 0; rows < TRASH_ROWS && trash_remove_row(t, &t->trash.list[i]); rows++) continue;
+        for (int rows = 0; rows < TRASH_ROWS && trash_remove_row(t, &t->trash.list[i]); rows++)
+            continue;
 }
 
 void memtable_set_applied(struct memtable *t, uint64_t position)
@@ -419,7 +421,7 @@ struct memtable *memtable_split_pending(struct memtable *t)
 /* ---- reading ---- */
 
 enum memtable_result memtable_get(const struct memtable *t, struct bytes key, struct bytes *value,
-                           uint64_t *position)
+                                  uint64_t *position)
 {
     struct btree_record **slot = btree_find(&t->tree, key);
     if (!slot) return MEMTABLE_NONE;
@@ -472,21 +474,24 @@ size_t memtable_bytes(const struct memtable *t)
            (t->wipes.capacity + t->trash.capacity) * sizeof(struct mark);
 }
 
-void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto, struct memtable_cursor *c)
+void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto,
+                   struct memtable_cursor *c)
 {
     *c = (struct memtable_cursor){.memtable = t, .upto = upto};
     c->leaf = btree_seek(&t->tree, key, &c->at);
 }
 
-void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t upto, struct memtable_cursor *c)
+void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t upto,
+                          struct memtable_cursor *c)
 {
     *c = (struct memtable_cursor){
         .memtable = t, .upto = upto, .needs_lock = true, .key = key, .changes = UINT64_MAX};
 }
 
 /* The version a cursor sees of a chain. */
-static enum memtable_result cursor_visible_version(const struct memtable_cursor *c, const struct btree_record *r,
-                                   struct bytes *key, struct bytes *value)
+static enum memtable_result cursor_visible_version(const struct memtable_cursor *c,
+                                                   const struct btree_record *r, struct bytes *key,
+                                                   struct bytes *value)
 {
     while (r && r->position > c->upto) r = record_older(r);
     if (!r) return MEMTABLE_NONE;
@@ -495,7 +500,8 @@ static enum memtable_result cursor_visible_version(const struct memtable_cursor 
     return r->deleted ? MEMTABLE_DELETED : MEMTABLE_VALUE;
 }
 
-static enum memtable_result cursor_step(struct memtable_cursor *c, struct bytes *key, struct bytes *value)
+static enum memtable_result cursor_step(struct memtable_cursor *c, struct bytes *key,
+                                        struct bytes *value)
 {
     const struct btree_leaf *leaf = c->leaf;
     while (leaf) {
@@ -505,13 +511,15 @@ static enum memtable_result cursor_step(struct memtable_cursor *c, struct bytes 
             c->at = 0;
             continue;
         }
-        enum memtable_result found = cursor_visible_version(c, leaf->node.record[c->at++], key, value);
+        enum memtable_result found =
+            cursor_visible_version(c, leaf->node.record[c->at++], key, value);
         if (found != MEMTABLE_NONE) return found;
     }
     return MEMTABLE_NONE;
 }
 
-enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key, struct bytes *value)
+enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
+                                   struct bytes *value)
 {
     if (!c->needs_lock) return cursor_step(c, key, value);
     const struct memtable *t = c->memtable;
@@ -528,7 +536,8 @@ enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
     return found;
 }
 
-enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key, struct bytes *value)
+enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,
+                                   struct bytes *value)
 {
     const struct btree_leaf *leaf = c->leaf;
     while (leaf) {
@@ -538,7 +547,8 @@ enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,
             c->at = leaf->node.count;
             continue;
         }
-        enum memtable_result found = cursor_visible_version(c, leaf->node.record[--c->at], key, value);
+        enum memtable_result found =
+            cursor_visible_version(c, leaf->node.record[--c->at], key, value);
         if (found != MEMTABLE_NONE) return found;
     }
     return MEMTABLE_NONE;

@@ -43,7 +43,7 @@ enum memtable_result {
 /* The newest version. position may be NULL. The value is borrowed until the next write to the
  * table. */
 enum memtable_result memtable_get(const struct memtable *t, struct bytes key, struct bytes *value,
-                           uint64_t *position);
+                                  uint64_t *position);
 
 /* Positions never fall from call to call. Key and value are copied (they may lie in this table). */
 void memtable_put(struct memtable *t, uint64_t position, struct bytes key, struct bytes value);
@@ -82,14 +82,16 @@ struct memtable_cursor {
 };
 
 /* Before the first key >= `key`. Then next yields that one, prev the one before it. */
-void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto, struct memtable_cursor *c);
+void memtable_seek(const struct memtable *t, struct bytes key, uint64_t upto,
+                   struct memtable_cursor *c);
 /* The same of a position that is kept, on any thread, while the table is written to; for table_next
  * alone. `key` is borrowed for the cursor's life; what it yields, while the position is kept. */
 void memtable_seek_pinned(const struct memtable *t, struct bytes key, uint64_t upto,
-                     struct memtable_cursor *c);
+                          struct memtable_cursor *c);
 enum memtable_result memtable_next(struct memtable_cursor *c, struct bytes *key,
-                            struct bytes *value); /* NONE: the end */
-enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key, struct bytes *value);
+                                   struct bytes *value); /* NONE: the end */
+enum memtable_result memtable_prev(struct memtable_cursor *c, struct bytes *key,
+                                   struct bytes *value);
 
 void memtable_check(const struct memtable *t);
 

@@ -42,7 +42,8 @@ void merge_iter_add_engine(struct merge_iter *m, struct engine *e, bool block)
     add_iter(m, e, result, iter);
 }
 
-void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e, const struct engine_snapshot *at)
+void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e,
+                             const struct engine_snapshot *at)
 {
     struct engine_iter *iter = NULL;
     ASSERT(!m->reverse);
@@ -74,7 +75,8 @@ static void source_step(struct merge_iter *m, struct merge_source *s)
         if (s->found != MEMTABLE_NONE && bytes_compare(s->key, m->lo) < 0) s->found = MEMTABLE_NONE;
     } else {
         s->found = memtable_next(&s->cursor, &s->key, &s->value);
-        if (s->found != MEMTABLE_NONE && bytes_compare(s->key, m->hi) >= 0) s->found = MEMTABLE_NONE;
+        if (s->found != MEMTABLE_NONE && bytes_compare(s->key, m->hi) >= 0)
+            s->found = MEMTABLE_NONE;
     }
 }
 

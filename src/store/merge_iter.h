@@ -9,8 +9,8 @@
 
 struct merge_source {
     struct memtable_cursor cursor;
-    struct engine_iter *iter; /* NULL: a table */
-    enum memtable_result found;   /* NONE: at its end */
+    struct engine_iter *iter;   /* NULL: a table */
+    enum memtable_result found; /* NONE: at its end */
     struct bytes key, value;
     bool consumed; /* key was given out or hidden: step before comparing again */
 };
@@ -28,10 +28,12 @@ struct merge_iter {
  * are not seen. */
 void merge_iter_init(struct merge_iter *m, struct bytes lo, struct bytes hi, bool reverse);
 void merge_iter_add_memtable(struct merge_iter *m, const struct memtable *t, uint64_t upto);
-void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t, uint64_t upto); /* table_seek_kept */
+void merge_iter_add_pinned(struct merge_iter *m, const struct memtable *t,
+                           uint64_t upto); /* table_seek_kept */
 void merge_iter_add_engine(struct merge_iter *m, struct engine *e, bool block);
 /* A state of it that is kept, with blocking. */
-void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e, const struct engine_snapshot *at);
+void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e,
+                             const struct engine_snapshot *at);
 /* FOUND: key and value are borrowed until the next call. ABSENT: the end. MISS, E_IO. */
 enum engine_result merge_iter_next(struct merge_iter *m, struct bytes *key, struct bytes *value);
 void merge_iter_deinit(struct merge_iter *m);

@@ -28,9 +28,9 @@ struct rocks_reclaim {
     pthread_mutex_t lock; /* protects the rest */
     pthread_cond_t wake;
     bool stopping;
-    bool survey_requested;         /* another survey may find something to do */
-    bool await_snapshot; /* releasing a snapshot makes one wanted */
-    bool released;       /* a snapshot was released since the survey began */
+    bool survey_requested; /* another survey may find something to do */
+    bool await_snapshot;   /* releasing a snapshot makes one wanted */
+    bool released;         /* a snapshot was released since the survey began */
     uint64_t ingested_ms;
     struct rocks_reclaim_stats stats;
 };

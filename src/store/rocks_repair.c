@@ -9,9 +9,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define MAGIC 0x646e656d646f6e79ull /* "ynodmend" */
-#define HEADER_SIZE  16
-#define FILE_BYTES_MAX  (256u << 20) /* bytes of a file that is sound */
+#define MAGIC          0x646e656d646f6e79ull /* "ynodmend" */
+#define HEADER_SIZE    16
+#define FILE_BYTES_MAX (256u << 20) /* bytes of a file that is sound */
 
 struct rocks_repair {
     struct buf bytes;
@@ -100,7 +100,7 @@ static int file_write(const char *path, struct bytes bytes)
 }
 
 int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
-                     const uint64_t *file, uint32_t count, struct engine_source *source)
+                       const uint64_t *file, uint32_t count, struct engine_source *source)
 {
     struct buf body = {0}, rows = {0}, whole = {0};
     uint32_t row_count = 0;
@@ -132,7 +132,8 @@ static int file_read(const char *path, struct buf *out)
     int error = 0, fd = open((char *)name.data, O_RDONLY | O_CLOEXEC);
     buf_deinit(&name);
     if (fd < 0) return -errno;
-    if (fstat(fd, &st) != 0 || st.st_size < HEADER_SIZE || st.st_size > FILE_BYTES_MAX) error = -EBADMSG;
+    if (fstat(fd, &st) != 0 || st.st_size < HEADER_SIZE || st.st_size > FILE_BYTES_MAX)
+        error = -EBADMSG;
     while (!error && out->size < (size_t)st.st_size) {
         ssize_t n = read(fd, buf_reserve(out, (size_t)st.st_size - out->size),
                          (size_t)st.st_size - out->size);

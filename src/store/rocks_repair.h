@@ -16,7 +16,7 @@
 
 /* Writes it. `read`: options to read the system keys with. 0, or a negative errno. */
 int rocks_repair_write(const char *path, rocksdb_t *db, const rocksdb_readoptions_t *read,
-                     const uint64_t *file, uint32_t count, struct engine_source *source);
+                       const uint64_t *file, uint32_t count, struct engine_source *source);
 
 struct rocks_repair;
 /* What there is to do; NULL: nothing, or (*error < 0) it cannot be read. */

@@ -94,7 +94,8 @@ void *slab_alloc(struct slab *s, size_t size)
         memcpy(&s->free[class], block, sizeof(void *));
         return block;
     }
-    while ((size_t)(s->end - s->at) < block_size) slab_grow(s); /* the first chunk may be too small */
+    while ((size_t)(s->end - s->at) < block_size)
+        slab_grow(s); /* the first chunk may be too small */
     block = s->at;
     s->at += block_size;
     return block;

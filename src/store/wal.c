@@ -141,7 +141,7 @@ uint64_t wal_put(struct wal *l, const struct wal_record *r)
 {
     struct wal_block *b = open_block_for(l, wal_record_size_max(r));
     struct wal_location location = {.segment_tag = (uint32_t)b->segment->sequence,
-                              .offset = (uint32_t)(b->offset + b->size - b->header_offset)};
+                                    .offset = (uint32_t)(b->offset + b->size - b->header_offset)};
     location.size = (uint32_t)wal_record_encode(r, l->wal_id, b->data + b->size, &location.check);
     b->size += location.size;
     b->count++;
@@ -308,8 +308,9 @@ static void start_empty_block(struct wal *l, const struct wal_block *waiting)
 static void start_writes(struct wal *l)
 {
     while (l->in_flight_count < WAL_IN_FLIGHT_MAX) {
-        struct wal_block *b =
-            list_empty(&l->sealed) ? l->open_block : LIST_OF(l->sealed.next, struct wal_block, link);
+        struct wal_block *b = list_empty(&l->sealed)
+                                  ? l->open_block
+                                  : LIST_OF(l->sealed.next, struct wal_block, link);
         if (!b || !b->count) return;
         if (b == l->open_block && wal_is_batching(l, io_now(l->io))) return;
         if (!b->segment->file && !wal_take_spare(l, b->segment)) {
@@ -326,11 +327,12 @@ static void start_writes(struct wal *l)
 
 static bool nothing_queued(const struct wal *l)
 {
-    return !l->in_flight_count && list_empty(&l->sealed) && (!l->open_block || !l->open_block->count);
+    return !l->in_flight_count && list_empty(&l->sealed) &&
+           (!l->open_block || !l->open_block->count);
 }
 
-/* When to write a beat so that what is on disk is proven to be (docs/internals/formats.md, the window);
- * UINT64_MAX: it is. */
+/* When to write a beat so that what is on disk is proven to be (docs/internals/formats.md, the
+ * window); UINT64_MAX: it is. */
 static uint64_t idle_marker_at(const struct wal *l)
 {
     if (!nothing_queued(l) || l->proven_lsn >= l->last_data_lsn) return UINT64_MAX;
@@ -398,11 +400,11 @@ static int create_first_segment(struct io *io, const struct wal_options *options
     uint8_t *raw = mem_alloc(2 * IO_BLOCK), *head = wal_align_buffer(raw);
     uint64_t first = options->counter_start + 1;
     struct wal_segment_header h = {.pages = (uint32_t)(options->segment_bytes / IO_BLOCK),
-                               .wal_id = io_random(io) | 1,
-                               .sequence = first,
-                               .epoch = first,
-                               .lsn = first,
-                               .oldest = first};
+                                   .wal_id = io_random(io) | 1,
+                                   .sequence = first,
+                                   .epoch = first,
+                                   .lsn = first,
+                                   .oldest = first};
     struct io_file *f;
     io_file_remove(io, "newlog");
     int error = io_file_open(io, "newlog", options->segment_bytes, &f);
@@ -601,7 +603,8 @@ uint64_t wal_write_age(const struct wal *l, uint64_t now)
 
 bool wal_is_batching(const struct wal *l, uint64_t now)
 {
-    return l->in_flight_count && now >= l->no_batching_until && wal_write_age(l, now) < WAL_BATCHING_NS &&
+    return l->in_flight_count && now >= l->no_batching_until &&
+           wal_write_age(l, now) < WAL_BATCHING_NS &&
            LIST_OF(l->in_flight.prev, struct wal_block, link)->count >= WAL_BATCHING_RECORDS;
 }
 

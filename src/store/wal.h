@@ -1,4 +1,5 @@
-/* One log for all groups of a node: what paxos must not forget (docs/internals/formats.md has the bytes).
+/* One log for all groups of a node: what paxos must not forget (docs/internals/formats.md has the
+ * bytes).
  *
  * Segments of fixed size, preallocated and recycled, written through struct io with durable writes
  * only. Appends of a turn are gathered and leave as one block-aligned write (group commit without
@@ -22,7 +23,7 @@ enum wal_record_type {
     WAL_PROMISE = 1, /* promised */
     WAL_ENTRY,       /* entry, value, chosen */
     WAL_CHOSEN,      /* chosen */
-    WAL_MARKER,        /* nothing: proves that the device completes writes */
+    WAL_MARKER,      /* nothing: proves that the device completes writes */
     WAL_DROP,        /* group forgotten: records before it do not count */
 };
 
@@ -142,15 +143,16 @@ uint64_t wal_last_completion(const struct wal *l);
  * may as well wait too. Behind a single record nothing waits: few ask then, and each for its
  * answer. */
 bool wal_is_batching(const struct wal *l, uint64_t now);
-void wal_suspend_batching(struct wal *l, uint64_t until); /* it does not gather before then (io_now) */
+void wal_suspend_batching(struct wal *l,
+                          uint64_t until); /* it does not gather before then (io_now) */
 
 struct wal_stats {
     uint64_t records, bytes, writes, segments, segment_bytes, recycled, write_ns_total,
         write_ns_max;
     uint64_t
         read_errors; /* reads that failed, or found damaged records (which are not handed out) */
-    uint64_t reserve_bytes; /* see log_set_reserve */
-    struct latency_histogram write_latency;      /* writes */
+    uint64_t reserve_bytes;                 /* see log_set_reserve */
+    struct latency_histogram write_latency; /* writes */
 };
 void wal_stats(const struct wal *l, struct wal_stats *out);
 

@@ -122,7 +122,8 @@ static void adjust_spares(struct wal *l, uint64_t now)
         job_start(l, 0);
         return;
     }
-    bool will_be_taken = tail_needs_file(l) && l->spare_count; /* then the next turn sees what is left */
+    bool will_be_taken =
+        tail_needs_file(l) && l->spare_count; /* then the next turn sees what is left */
     if (will_be_taken || l->spare_count >= l->options.spare_segments + tail_needs_file(l)) return;
     if (l->create_failed && now < l->retry_at) return;
     if (io_disk_free_bytes(l->io) < (int64_t)space_needed_for_segment(l)) {
@@ -284,8 +285,8 @@ static void relieve_pressure(struct wal *l)
         return;
     }
     if (l->rewrite_sequence != l->segment[0]->sequence) l->rewrite_failed = false;
-    if (l->rewriting ||
-        (l->under_pressure && !l->cold_left && has_entries_in_oldest(l, index_group(l, l->pressure_group))))
+    if (l->rewriting || (l->under_pressure && !l->cold_left &&
+                         has_entries_in_oldest(l, index_group(l, l->pressure_group))))
         return;
     size_t at = 0;
     uint64_t id;

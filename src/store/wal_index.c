@@ -43,7 +43,8 @@ static void run_add(struct wal *l, struct wal_group *g, const struct wal_locatio
 }
 
 /* replaced: by the record that was just appended; else the engine has it. */
-static void run_remove(struct wal *l, struct wal_group *g, const struct wal_location *p, bool replaced)
+static void run_remove(struct wal *l, struct wal_group *g, const struct wal_location *p,
+                       bool replaced)
 {
     uint64_t sequence = wal_location_sequence(l, p);
     uint32_t i = run_find(g, sequence);

@@ -19,11 +19,11 @@
 #include "base/mutant.h"
 #include "store/wal_scan.h"
 
-#define WAL_IN_FLIGHT_MAX     2u         /* writes in flight */
+#define WAL_IN_FLIGHT_MAX    2u         /* writes in flight */
 #define WAL_BATCHING_NS      5000000u   /* log_gathers: a write is slow, */
 #define WAL_BATCHING_RECORDS 2u         /* ... and of several records */
-#define WAL_BLOCK_BYTES    (4u << 20) /* a block grows to this, unless one record is larger */
-#define WAL_BLOCK_KEEP     (2u << 20) /* a larger buffer is given back after its write */
+#define WAL_BLOCK_BYTES      (4u << 20) /* a block grows to this, unless one record is larger */
+#define WAL_BLOCK_KEEP       (2u << 20) /* a larger buffer is given back after its write */
 #define WAL_IDLE_NS                                                                                \
     5000000u /* idle for so long: prove the last write (docs/internals/formats.md, the window) */
 #define WAL_RETRY_NS     1000000000u /* between attempts to make a segment on a full disk */
@@ -39,14 +39,14 @@ struct wal_segment {
     struct io_file *file; /* NULL: waits for a spare */
     char name[WAL_NAME_MAX];
     uint64_t bytes;
-    uint64_t end;      /* offset where the next block goes */
-    uint64_t live;     /* L3 */
-    uint32_t promises; /* L3 */
-    uint32_t pins;     /* reads under way */
-    bool reserved_block_used;      /* its reserved last block is used */
-    uint64_t superseded_lsn; /* of the last record that replaced one here; nothing here counts once that
-                          is synced, if L3 says 0 */
-    bool written;      /* its first block is on disk */
+    uint64_t end;             /* offset where the next block goes */
+    uint64_t live;            /* L3 */
+    uint32_t promises;        /* L3 */
+    uint32_t pins;            /* reads under way */
+    bool reserved_block_used; /* its reserved last block is used */
+    uint64_t superseded_lsn;  /* of the last record that replaced one here; nothing here counts once
+                           that  is synced, if L3 says 0 */
+    bool written;             /* its first block is on disk */
 };
 
 /* One write: [segment header] block header, records. */
@@ -54,12 +54,12 @@ struct wal_block {
     struct list link;
     struct wal *wal;
     struct wal_segment *segment;
-    uint8_t *raw, *data; /* data is raw, aligned to IO_BLOCK */
-    size_t capacity;     /* of data */
-    size_t header_offset;         /* IO_BLOCK for a segment's first block, else 0 */
-    size_t size;         /* used of data, lead and header included */
-    uint64_t offset;     /* of the block in the segment */
-    uint64_t lsn;        /* of its first record */
+    uint8_t *raw, *data;  /* data is raw, aligned to IO_BLOCK */
+    size_t capacity;      /* of data */
+    size_t header_offset; /* IO_BLOCK for a segment's first block, else 0 */
+    size_t size;          /* used of data, lead and header included */
+    uint64_t offset;      /* of the block in the segment */
+    uint64_t lsn;         /* of its first record */
     uint32_t count;
     bool complete;
     uint64_t oldest, synced; /* as written */
@@ -116,9 +116,9 @@ struct wal {
     struct wal_options options;
     uint64_t wal_id, epoch;
     uint64_t appended, synced;
-    uint64_t reported; /* what the user was told; equals synced */
-    uint64_t proven_lsn;  /* highest `synced` that a block on disk states */
-    uint64_t last_data_lsn;    /* last lsn that is not a beat's */
+    uint64_t reported;      /* what the user was told; equals synced */
+    uint64_t proven_lsn;    /* highest `synced` that a block on disk states */
+    uint64_t last_data_lsn; /* last lsn that is not a beat's */
 
     struct wal_segment **segment; /* L1 */
     uint32_t segment_count, segment_capacity;
@@ -130,10 +130,10 @@ struct wal {
     struct wal_job job;
     bool create_failed; /* the last attempt to make a segment failed */
     uint64_t retry_at;
-    uint64_t reserve; /* bytes the engine still has to write (log_set_reserve) */
-    bool space_low;     /* the disk has less than that, and room to merge in, and a margin */
-    bool space_critical;      /* it has hardly that */
-    bool release_spare;      /* a spare is to be given up */
+    uint64_t reserve;    /* bytes the engine still has to write (log_set_reserve) */
+    bool space_low;      /* the disk has less than that, and room to merge in, and a margin */
+    bool space_critical; /* it has hardly that */
+    bool release_spare;  /* a spare is to be given up */
     enum wal_space_state space_state;
 
     struct wal_block *open_block; /* takes appends; NULL: none begun */
@@ -170,8 +170,9 @@ static inline uint64_t wal_location_sequence(const struct wal *l, const struct w
 /* wal_index.c */
 struct wal_group *index_group(struct wal *l, uint32_t id); /* NULL: nothing known */
 void index_record(struct wal *l, const struct wal_record *r, const struct wal_location *location);
-const struct wal_location *index_find(const struct wal_group *g, uint64_t position); /* NULL: none */
-uint64_t index_first(const struct wal_group *g);                                  /* 0: none */
+const struct wal_location *index_find(const struct wal_group *g,
+                                      uint64_t position); /* NULL: none */
+uint64_t index_first(const struct wal_group *g);          /* 0: none */
 uint64_t index_first_in(const struct wal_group *g,
                         uint64_t sequence); /* the first that is in this segment; 0: none */
 void index_set_floor(struct wal *l, struct wal_group *g, uint64_t floor);

@@ -43,8 +43,8 @@ static void print_block(void *ctx, const struct scan_file *f, const struct wal_b
         print_line(p,
                    "%s+%" PRIu64 " block epoch=%" PRIu64 " lsn=%" PRIu64
                    " records=%u payload=%u synced=%" PRIu64 " oldest=%" PRIu64,
-                   f->name, (uint64_t)h->page_index * IO_BLOCK, h->epoch, h->lsn, h->count, h->payload,
-                   h->synced, h->oldest);
+                   f->name, (uint64_t)h->page_index * IO_BLOCK, h->epoch, h->lsn, h->count,
+                   h->payload, h->synced, h->oldest);
 }
 
 static void print_entry(struct print *p, uint64_t lsn, const struct wal_record *r)
@@ -57,8 +57,9 @@ static void print_entry(struct print *p, uint64_t lsn, const struct wal_record *
                " base=%" PRIu64 "@%" PRIu64 ".%u %s size=%u hash=%016" PRIx64 " chosen=%" PRIu64,
                lsn, r->group, r->replica, e->position, paxos_ballot_round(e->ballot),
                paxos_ballot_replica(e->ballot), paxos_ballot_round(e->origin),
-               paxos_ballot_replica(e->origin), e->base.position, paxos_ballot_round(e->base.origin),
-               paxos_ballot_replica(e->base.origin), kind[e->kind], e->size, e->hash, r->chosen);
+               paxos_ballot_replica(e->origin), e->base.position,
+               paxos_ballot_round(e->base.origin), paxos_ballot_replica(e->base.origin),
+               kind[e->kind], e->size, e->hash, r->chosen);
 }
 
 static void print_record(void *ctx, const struct wal_location *location, uint64_t lsn,

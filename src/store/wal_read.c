@@ -134,7 +134,8 @@ static void start_from_disk(struct read_op *op)
     size_t size = (size_t)(wal_align_size((uint64_t)last->offset + last->size) - op->from);
     op->raw = mem_alloc(size + IO_BLOCK);
     op->data = wal_align_buffer(op->raw);
-    for (uint32_t i = 0; i < op->count; i++) op->at[i] = (uint32_t)(op->location[i].offset - op->from);
+    for (uint32_t i = 0; i < op->count; i++)
+        op->at[i] = (uint32_t)(op->location[i].offset - op->from);
     op->segment = wal_segment_of(l, wal_location_sequence(l, first));
     op->segment->pins++;
     op->op = (struct io_read){

@@ -180,7 +180,8 @@ bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, 
     if (sum != hash64(bytes_of(in->data + 8, sizeof size + size), wal_id)) return false;
     if (!get_body(bytes_of(in->data + WAL_RECORD_HEADER_SIZE, size), r)) return false;
     *check = (uint32_t)sum;
-    *in = bytes_of(in->data + WAL_RECORD_HEADER_SIZE + size, in->size - WAL_RECORD_HEADER_SIZE - size);
+    *in = bytes_of(in->data + WAL_RECORD_HEADER_SIZE + size,
+                   in->size - WAL_RECORD_HEADER_SIZE - size);
     return true;
 }
 

@@ -1,15 +1,15 @@
 /* The bytes of the log on disk: segment headers, blocks (one group-commit write each) and records.
- * Pure: bytes in, facts out; docs/internals/formats.md has the layout byte by byte and the rule that tells a
- * torn tail from corruption. */
+ * Pure: bytes in, facts out; docs/internals/formats.md has the layout byte by byte and the rule
+ * that tells a torn tail from corruption. */
 #ifndef SYNOD_STORE_WAL_RECORD_H
 #define SYNOD_STORE_WAL_RECORD_H
 
 #include "base/bytes.h"
 #include "store/wal.h"
 
-#define WAL_FORMAT_VERSION       1u
-#define WAL_SEGMENT_MAGIC "SYNODLOG"
-#define WAL_BLOCK_MAGIC   0x4b4c4253u /* "SBLK" */
+#define WAL_FORMAT_VERSION 1u
+#define WAL_SEGMENT_MAGIC  "SYNODLOG"
+#define WAL_BLOCK_MAGIC    0x4b4c4253u /* "SBLK" */
 
 #if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
 #error                                                                                             \
@@ -47,7 +47,7 @@ struct wal_block_header {
     uint64_t synced;
     uint64_t oldest;
     uint32_t page_index; /* offset in the segment / IO_BLOCK */
-    uint32_t count; /* of records; 0 only in a notice that ends a segment */
+    uint32_t count;      /* of records; 0 only in a notice that ends a segment */
     uint32_t payload;
     uint32_t reserved;
 };
@@ -86,7 +86,8 @@ enum wal_decode_result wal_segment_header_decode(struct bytes in, struct wal_seg
 void wal_block_encode(struct wal_block_header *h, uint8_t *at);
 /* The block that starts at in.data, if a sound one of this log does that knows it belongs at
  * `offset`. The payload's records are not looked at. */
-bool wal_block_decode(struct bytes in, uint64_t wal_id, uint64_t offset, struct wal_block_header *h);
+bool wal_block_decode(struct bytes in, uint64_t wal_id, uint64_t offset,
+                      struct wal_block_header *h);
 
 /* Upper bound of the encoded size. */
 static inline size_t wal_record_size_max(const struct wal_record *r)
@@ -95,7 +96,8 @@ static inline size_t wal_record_size_max(const struct wal_record *r)
 }
 /* Writes one record at `out` (room for record_size_max); returns its size, and the low half of its
  * checksum in *check. */
-size_t wal_record_encode(const struct wal_record *r, uint64_t wal_id, uint8_t *out, uint32_t *check);
+size_t wal_record_encode(const struct wal_record *r, uint64_t wal_id, uint8_t *out,
+                         uint32_t *check);
 /* Takes one record from the front of *in. False: malformed or its checksum is wrong; *in is
  * unchanged then. r->value borrows. */
 bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, uint32_t *check);

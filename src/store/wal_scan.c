@@ -147,15 +147,15 @@ static enum wal_open_result find_oldest(struct scan *s)
 
 /* The block's records, each with its place. False: checksummed yet malformed, which no torn write
  * can make. */
-static bool deliver_records(struct scan *s, const struct scan_file *f, const struct wal_block_header *h,
-                    const struct scan_sink *sink)
+static bool deliver_records(struct scan *s, const struct scan_file *f,
+                            const struct wal_block_header *h, const struct scan_sink *sink)
 {
     struct bytes in = bytes_of(s->image + s->offset + sizeof *h, h->payload);
     struct wal_record r;
     if (sink->block) sink->block(sink->ctx, f, h);
     for (uint32_t i = 0; i < h->count; i++) {
         struct wal_location location = {.segment_tag = (uint32_t)h->sequence,
-                                  .offset = (uint32_t)(in.data - s->image)};
+                                        .offset = (uint32_t)(in.data - s->image)};
         size_t before = in.size;
         if (!wal_record_decode(&in, s->wal_id, &r, &location.check)) return false;
         location.size = (uint32_t)(before - in.size);
@@ -222,7 +222,8 @@ static enum wal_open_result scan_beyond_end(struct scan *s)
         uint32_t i = (last + k) % s->count; /* the one in memory first */
         const struct scan_file *f = &s->file[i];
         if (f->live && i != last) continue;
-        if (!f->live && f->header_state == WAL_DECODE_OK) note_beyond_end(s, f->h.epoch, f->h.lsn, f->h.synced);
+        if (!f->live && f->header_state == WAL_DECODE_OK)
+            note_beyond_end(s, f->h.epoch, f->h.lsn, f->h.synced);
         enum wal_open_result e = load_file(s, i);
         if (e) return e;
         struct wal_block_header h;
@@ -240,7 +241,8 @@ static enum wal_open_result scan_beyond_end(struct scan *s)
 static enum wal_open_result classify_tail(struct scan *s)
 {
     enum wal_open_result e = scan_beyond_end(s);
-    if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN || MUTANT(MUTANT_WAL_TRUNCATE_CORRUPT))
+    if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN ||
+        MUTANT(MUTANT_WAL_TRUNCATE_CORRUPT))
         return e;
     uint32_t i = find_sequence(s, s->sequence);
     return FAIL(s, WAL_E_CORRUPT,

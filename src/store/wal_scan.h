@@ -16,8 +16,8 @@ struct scan_file {
     uint64_t bytes;
     enum wal_decode_result header_state;
     struct wal_segment_header h; /* valid iff head is RECORD_OK */
-    bool has_magic;            /* begins with the magic, sound or not */
-    bool live;               /* in the chain */
+    bool has_magic;              /* begins with the magic, sound or not */
+    bool live;                   /* in the chain */
 };
 
 struct wal_location {

@@ -35,8 +35,10 @@ static void finish(struct step *s, bool created)
     bool may_be_pinned = c->phase > DB_SNAPSHOT_FREEZING;
     c->phase = DB_SNAPSHOT_FINISHED;
     for (uint32_t i = 0; i < c->count && !created; i++)
-        emit(s, (struct db_snapshot_effect){.type = DB_SNAPSHOT_FX_RELEASE, .part = i, .may_be_pinned = may_be_pinned});
-    emit(s, (struct db_snapshot_effect){.type = created ? DB_SNAPSHOT_FX_CREATED : DB_SNAPSHOT_FX_ABORTED});
+        emit(s, (struct db_snapshot_effect){
+                    .type = DB_SNAPSHOT_FX_RELEASE, .part = i, .may_be_pinned = may_be_pinned});
+    emit(s, (struct db_snapshot_effect){.type = created ? DB_SNAPSHOT_FX_CREATED
+                                                        : DB_SNAPSHOT_FX_ABORTED});
 }
 
 /* Is every slot one part's, and only one's? */
@@ -76,14 +78,16 @@ static void on_reply(struct step *s, uint8_t event, uint32_t part)
         advance(s);
 }
 
-void db_snapshot_attempt_init(struct db_snapshot_attempt *c, struct db_snapshot_part *part, uint32_t count)
+void db_snapshot_attempt_init(struct db_snapshot_attempt *c, struct db_snapshot_part *part,
+                              uint32_t count)
 {
     ASSERT(count > 0);
     *c = (struct db_snapshot_attempt){.part = part, .count = count};
     for (uint32_t i = 0; i < count; i++) part[i] = (struct db_snapshot_part){0};
 }
 
-void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint32_t part, db_snapshot_sink *sink, void *ctx)
+void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint32_t part,
+                              db_snapshot_sink *sink, void *ctx)
 {
     struct step s = {c, sink, ctx};
     if (c->phase == DB_SNAPSHOT_FINISHED) return;

@@ -10,18 +10,23 @@
  * leaves holds, which run out, and states that are kept, which have a time of their own.
  *
  * What is prepared in the cut (Gray and Lamport, "Consensus on Transaction Commit", 2006, as
- * docs/internals/two-phase-commit.md has it): a transaction is in it if the cut has its decision, or a record of it in
- * every group that it writes to (cut_resolve). */
+ * docs/internals/two-phase-commit.md has it): a transaction is in it if the cut has its decision,
+ * or a record of it in every group that it writes to (cut_resolve). */
 #ifndef SYNOD_TXN_DB_SNAPSHOT_H
 #define SYNOD_TXN_DB_SNAPSHOT_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-enum db_snapshot_phase { DB_SNAPSHOT_FREEZING, DB_SNAPSHOT_SNAPPING, DB_SNAPSHOT_RESUMING, DB_SNAPSHOT_FINISHED };
+enum db_snapshot_phase {
+    DB_SNAPSHOT_FREEZING,
+    DB_SNAPSHOT_SNAPPING,
+    DB_SNAPSHOT_RESUMING,
+    DB_SNAPSHOT_FINISHED
+};
 
-struct db_snapshot_part {              /* one group's */
-    bool outstanding;                 /* something is asked of it, and not answered */
+struct db_snapshot_part {      /* one group's */
+    bool outstanding;          /* something is asked of it, and not answered */
     uint16_t slot_lo, slot_hi; /* set by whoever drives it, before the YES to FREEZE */
 };
 
@@ -34,8 +39,8 @@ struct db_snapshot_attempt {
 
 enum db_snapshot_event_type {
     DB_SNAPSHOT_EV_BEGIN,
-    DB_SNAPSHOT_EV_YES, /* part i: it is frozen; its SNAP is chosen; it held all the time */
-    DB_SNAPSHOT_EV_NO,  /* not so, or nobody knows */
+    DB_SNAPSHOT_EV_YES,    /* part i: it is frozen; its SNAP is chosen; it held all the time */
+    DB_SNAPSHOT_EV_NO,     /* not so, or nobody knows */
     DB_SNAPSHOT_EV_TIMEOUT /* it takes too long */
 };
 
@@ -44,7 +49,7 @@ enum db_snapshot_effect_type {
     DB_SNAPSHOT_FX_SNAP,
     DB_SNAPSHOT_FX_RESUME,
     DB_SNAPSHOT_FX_RELEASE, /* its answer is for nobody. kept: a SNAP may be in its log */
-    DB_SNAPSHOT_FX_CREATED,   /* the last effect, or: */
+    DB_SNAPSHOT_FX_CREATED, /* the last effect, or: */
     DB_SNAPSHOT_FX_ABORTED
 };
 struct db_snapshot_effect {
@@ -55,9 +60,11 @@ struct db_snapshot_effect {
 typedef void db_snapshot_sink(void *ctx, const struct db_snapshot_effect *fx);
 
 /* Parts stand in the order of their slots. */
-void db_snapshot_attempt_init(struct db_snapshot_attempt *c, struct db_snapshot_part *part, uint32_t count);
+void db_snapshot_attempt_init(struct db_snapshot_attempt *c, struct db_snapshot_part *part,
+                              uint32_t count);
 /* Events after the last effect mean nothing. */
-void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint32_t part, db_snapshot_sink *sink, void *ctx);
+void db_snapshot_attempt_step(struct db_snapshot_attempt *c, uint8_t event, uint32_t part,
+                              db_snapshot_sink *sink, void *ctx);
 
 /* Who is prepared or decided in a group's part of the cut. */
 struct db_snapshot_txn_row {
@@ -66,7 +73,7 @@ struct db_snapshot_txn_row {
     bool decided;
     uint32_t writers;      /* groups that it writes to, */
     const uint8_t *groups; /* each u32 little-endian */
-    bool included;               /* set by cut_resolve */
+    bool included;         /* set by cut_resolve */
 };
 /* Says of each row whether its transaction is in the cut. Rows of one transaction stand together.
  */

@@ -7,7 +7,8 @@ static void unfreeze(struct freeze *f, uint64_t now)
     uint64_t cooldown;
     f->last_ns = now - f->since;
     cooldown = FREEZE_COOLDOWN_FACTOR * f->last_ns;
-    f->cooldown_until = now + (cooldown > FREEZE_COOLDOWN_MIN_NS ? cooldown : FREEZE_COOLDOWN_MIN_NS);
+    f->cooldown_until =
+        now + (cooldown > FREEZE_COOLDOWN_MIN_NS ? cooldown : FREEZE_COOLDOWN_MIN_NS);
     f->ended_id = f->snapshot_id;
     f->snapshot_id = f->position = 0;
     f->snapped = false;
@@ -30,7 +31,8 @@ bool freeze_delays_reply(struct freeze *f, uint64_t now, bool read)
 enum freeze_result freeze_begin(struct freeze *f, uint64_t snapshot_id)
 {
     ASSERT(snapshot_id != 0);
-    if (freeze_is_active(f, f->now)) return f->snapshot_id == snapshot_id ? FREEZE_ACTIVE : FREEZE_BUSY;
+    if (freeze_is_active(f, f->now))
+        return f->snapshot_id == snapshot_id ? FREEZE_ACTIVE : FREEZE_BUSY;
     if (f->ended_id == snapshot_id) return FREEZE_ALREADY_ENDED;
     if (f->now < f->cooldown_until) return FREEZE_COOLING_DOWN;
     if (f->slots_changing) return FREEZE_SLOTS_CHANGING;
@@ -40,7 +42,8 @@ enum freeze_result freeze_begin(struct freeze *f, uint64_t snapshot_id)
     return FREEZE_ACTIVE;
 }
 
-void freeze_on_snap_applied(struct freeze *f, uint64_t snapshot_id, uint64_t position, struct bytes rows)
+void freeze_on_snap_applied(struct freeze *f, uint64_t snapshot_id, uint64_t position,
+                            struct bytes rows)
 {
     if (f->snapshot_id != snapshot_id || f->snapped) return;
     f->snapped = true;

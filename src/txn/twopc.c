@@ -120,7 +120,8 @@ static void on_voted(struct step *s)
 static void validate(struct step *s, bool writes)
 {
     struct txn *t = s->t;
-    bool enabled = !MUTANT(MUTANT_TXN_SKIP_VALIDATION) && !(MUTANT(MUTANT_TXN_WRITE_SKEW) && count_writers(t));
+    bool enabled =
+        !MUTANT(MUTANT_TXN_SKIP_VALIDATION) && !(MUTANT(MUTANT_TXN_WRITE_SKEW) && count_writers(t));
     t->phase = writes ? TXN_VALIDATING_WRITERS : TXN_VALIDATING_READERS;
     for (uint32_t i = 0; i < t->count; i++)
         if (t->part[i].writes == writes && enabled) send_request(s, TXN_FX_VALIDATE, i, false);
@@ -153,7 +154,8 @@ static void on_evaluated(struct step *s)
     ASSERT(t->phase == TXN_EVALUATING);
     for (uint32_t i = t->count; i-- > 0 && !t->part[t->primary].writes;)
         if (t->part[i].writes) t->primary = i;
-    validate(s, count_writers(t) && count_writers(t) < t->count && !MUTANT(MUTANT_TXN_READERS_NOT_BLOCKED));
+    validate(s, count_writers(t) && count_writers(t) < t->count &&
+                    !MUTANT(MUTANT_TXN_READERS_NOT_BLOCKED));
 }
 
 /* Applied by the only writer. Who was only read lets go. */

@@ -1,6 +1,6 @@
 /* A try of a transaction over several groups, as its coordinator sees it: an event in, effects out
- * (docs/internals/two-phase-commit.md). Pure: no clock, memory, or message of its own; whoever drives it carries the
- * effects out and says what became of each.
+ * (docs/internals/two-phase-commit.md). Pure: no clock, memory, or message of its own; whoever
+ * drives it carries the effects out and says what became of each.
  *
  * Two-phase commit in which no role is a process: who is prepared is a row of its group, what was
  * decided is a row of the anchor's, and each is written by the group's log. So the coordinator may
@@ -35,7 +35,8 @@
 enum txn_phase {
     TXN_LOCKING,
     TXN_EVALUATING,
-    TXN_VALIDATING_WRITERS, /* where some are only read: first those that write keep readers out (G8) */
+    TXN_VALIDATING_WRITERS, /* where some are only read: first those that write keep readers out
+                               (G8) */
     TXN_VALIDATING_READERS,
     TXN_VOTING,
     TXN_RESOLVING,
@@ -46,11 +47,11 @@ enum txn_phase {
     TXN_DONE
 };
 
-struct txn_part {  /* one group's */
-    bool writes;   /* set by whoever evaluates */
-    bool outstanding;     /* something is asked of it, and not answered */
-    bool prepared; /* it has said so */
-    bool reply_lost;     /* the answer to its PREPARE */
+struct txn_part {     /* one group's */
+    bool writes;      /* set by whoever evaluates */
+    bool outstanding; /* something is asked of it, and not answered */
+    bool prepared;    /* it has said so */
+    bool reply_lost;  /* the answer to its PREPARE */
 };
 
 enum txn_outcome { TXN_COMMITTED, TXN_ABORTED, TXN_UNKNOWN };
@@ -70,16 +71,16 @@ struct txn {
 
 enum txn_event_type {
     TXN_EV_BEGIN,
-    TXN_EV_LOCK_MORE,      /* EVALUATE: part i must be locked, or read, further; others may follow */
+    TXN_EV_LOCK_MORE, /* EVALUATE: part i must be locked, or read, further; others may follow */
     TXN_EV_EVALUATED, /* EVALUATE: part[].writes is set */
-    TXN_EV_REJECTED,   /* EVALUATE: it cannot be done; no answer is given by this machine */
+    TXN_EV_REJECTED,  /* EVALUATE: it cannot be done; no answer is given by this machine */
     TXN_EV_YES,       /* what was asked of part i is done. PREPARED: it is. RESOLVE: commit */
-    TXN_EV_NO,      /* certainly not done, nor will it be. DECIDE: there is no such one (any more).
-                       RESOLVE: it was ended now */
-    TXN_EV_NO_RECORD,    /* RESOLVE: nothing is known of it */
-    TXN_EV_FAILED,  /* certainly not done, but might be if it is asked again */
-    TXN_EV_LOST,    /* nobody knows whether it was done */
-    TXN_EV_GIVE_UP, /* it takes too long. Not while an APPLY may be on its way */
+    TXN_EV_NO, /* certainly not done, nor will it be. DECIDE: there is no such one (any more).
+                  RESOLVE: it was ended now */
+    TXN_EV_NO_RECORD, /* RESOLVE: nothing is known of it */
+    TXN_EV_FAILED,    /* certainly not done, but might be if it is asked again */
+    TXN_EV_LOST,      /* nobody knows whether it was done */
+    TXN_EV_GIVE_UP,   /* it takes too long. Not while an APPLY may be on its way */
 };
 struct txn_event {
     uint8_t type;
@@ -98,7 +99,7 @@ enum txn_effect_type {
     TXN_FX_FINISH, /* commit */
     TXN_FX_FORGET, /* at the part, its anchor, some time: no event comes of it */
     TXN_FX_RETRY,  /* what was last asked of this part, once more, after a while */
-    TXN_FX_REPLY, /* outcome */
+    TXN_FX_REPLY,  /* outcome */
     TXN_FX_DONE,   /* nothing is open any more: the machine may go. The last effect */
 };
 struct txn_effect {

@@ -1,6 +1,6 @@
-/* The explorer of cuts: the real coordinator (txn/db_snapshot.h), the real hold and commands of a group's
- * leader (txn/freeze.h, redis/internal/db_snapshot.h) and the real coordinator of a transaction (txn/twopc.h), with
- * everything around them modelled small.
+/* The explorer of cuts: the real coordinator (txn/db_snapshot.h), the real hold and commands of a
+ * group's leader (txn/freeze.h, redis/internal/db_snapshot.h) and the real coordinator of a
+ * transaction (txn/twopc.h), with everything around them modelled small.
  *
  * Two groups, each a log: entries are pending, then chosen, all at once; another leader keeps any
  * number of those that were pending, and no hold. What is asked arrives in any order, or is lost to
@@ -10,10 +10,9 @@
  *
  *   1  writes x in group 0, and, told so, y in group 1
  *   2  reads x; if it is there writes z in group 1
- *   T  a transaction that writes to both groups (docs/internals/two-phase-commit.md; its coordinator may vanish)
- *   3  told that T is committed, writes u in group 1
- *   4  reads what T wrote in group 0; if it is there writes v in group 1
- *   5  the same the other way: w in group 0
+ *   T  a transaction that writes to both groups (docs/internals/two-phase-commit.md; its
+ * coordinator may vanish) 3  told that T is committed, writes u in group 1 4  reads what T wrote in
+ * group 0; if it is there writes v in group 1 5  the same the other way: w in group 0
  *
  * Of each cut that is made: y and z are in it only with x; u, v and w only with T; T is in it in
  * both groups or in none; and what was acknowledged before it was asked for is in it.
@@ -22,8 +21,8 @@
  *            [--attempts N] [--early 1] [--mutant N] [--max-states N]
  *
  * --early: each group's SNAP is asked for once it alone is frozen. That finds nothing: what counts
- * is that a group holds from its SNAP until all SNAPs are chosen (docs/internals/snapshots.md). Exit status:
- * 0 nothing found, 1 found (the path is printed), 2 usage or memory. */
+ * is that a group holds from its SNAP until all SNAPs are chosen (docs/internals/snapshots.md).
+ * Exit status: 0 nothing found, 1 found (the path is printed), 2 usage or memory. */
 #include "../explore.h"
 
 #include "base/assert.h"
@@ -245,8 +244,10 @@ static void evaluate_cut(struct ask *a)
     struct view_source none = {0};
     struct effect e;
     uint8_t arg[3][8] = {{a->cut}, {0}, {1}};
-    cmd_fn *const fn[] = {
-        [FREEZE] = db_snapshot_cmd_freeze, [SNAP] = db_snapshot_cmd_snap, [RESUME] = db_snapshot_cmd_resume, [LETGO] = db_snapshot_cmd_letgo};
+    cmd_fn *const fn[] = {[FREEZE] = db_snapshot_cmd_freeze,
+                          [SNAP] = db_snapshot_cmd_snap,
+                          [RESUME] = db_snapshot_cmd_resume,
+                          [LETGO] = db_snapshot_cmd_letgo};
     if (!begun) view_init(&view), begun = true;
     for (int i = 0; i < 8; i++) arg[1][i] = (uint8_t)(w->leadership[a->group] >> 8 * i);
     if (a->kind == LETGO) arg[1][0] = 1;
@@ -462,7 +463,8 @@ static void cut_answered(const struct ask *a)
     if (a->kind == RESUME) w->rows[g] = a->rows;
     c_step(a->yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, g);
     if (!early || w->machine.phase != DB_SNAPSHOT_SNAPPING || !w->cut_runs) return;
-    for (uint32_t i = 0; i < GROUPS; i++) c_step(DB_SNAPSHOT_EV_YES, i); /* they were asked before */
+    for (uint32_t i = 0; i < GROUPS; i++)
+        c_step(DB_SNAPSHOT_EV_YES, i); /* they were asked before */
 }
 
 /* ---- clients ---- */
@@ -558,7 +560,8 @@ static uint32_t actions(struct action *out)
         if (x->pending) out[n++] = (struct action){CHOOSE, g, 0};
         for (uint8_t k = 0; k <= x->pending && w->changes < changes_max; k++)
             out[n++] = (struct action){CHANGE, g, k};
-        if (x->hold.snapshot_id && w->runouts < runouts_max) out[n++] = (struct action){RUN_OUT, g, 0};
+        if (x->hold.snapshot_id && w->runouts < runouts_max)
+            out[n++] = (struct action){RUN_OUT, g, 0};
     }
     if (w->cut_runs && w->crashes < crashes_max) {
         out[n++] = (struct action){CRASH, 0, 0};

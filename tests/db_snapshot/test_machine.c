@@ -12,7 +12,8 @@ static void note(void *ctx, const struct db_snapshot_effect *fx)
 {
     static const char *const name[] = {"freeze", "snap", "resume", "let-go", "made", "void"};
     buf_printf(ctx, "%s", name[fx->type]);
-    if (fx->type <= DB_SNAPSHOT_FX_RELEASE) buf_printf(ctx, " %u%s", fx->part, fx->may_be_pinned ? " kept" : "");
+    if (fx->type <= DB_SNAPSHOT_FX_RELEASE)
+        buf_printf(ctx, " %u%s", fx->part, fx->may_be_pinned ? " kept" : "");
     buf_printf(ctx, "; ");
 }
 
@@ -155,19 +156,24 @@ TEST(a_hold_runs_out_and_is_not_said_to_have_lasted)
     assert_false(freeze_was_continuous(&h, 10));
 }
 
-static struct db_snapshot_txn_row row(uint64_t seq, uint32_t group, bool decided, const uint8_t *groups)
+static struct db_snapshot_txn_row row(uint64_t seq, uint32_t group, bool decided,
+                                      const uint8_t *groups)
 {
-    return (struct db_snapshot_txn_row){
-        .coordinator = 1, .seq = seq, .group = group, .decided = decided, .writers = 2, .groups = groups};
+    return (struct db_snapshot_txn_row){.coordinator = 1,
+                                        .seq = seq,
+                                        .group = group,
+                                        .decided = decided,
+                                        .writers = 2,
+                                        .groups = groups};
 }
 
 TEST(who_is_prepared_everywhere_or_decided_is_in)
 {
     static const uint8_t groups[] = {3, 0, 0, 0, 1, 1, 0, 0}; /* 3 and 257 */
     struct db_snapshot_txn_row rows[] = {row(1, 3, false, groups),  row(1, 257, false, groups),
-                             row(2, 3, false, groups),  row(3, 257, false, groups),
-                             row(4, 3, true, groups),   row(5, 3, true, groups),
-                             row(5, 257, false, groups)};
+                                         row(2, 3, false, groups),  row(3, 257, false, groups),
+                                         row(4, 3, true, groups),   row(5, 3, true, groups),
+                                         row(5, 257, false, groups)};
     static const bool in[] = {true, true, false, false, true, true, true};
     db_snapshot_resolve_txns(rows, 7);
     for (int i = 0; i < 7; i++) assert_int_equal(rows[i].included, in[i]);

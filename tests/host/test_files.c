@@ -237,9 +237,9 @@ static void both_ways_run(void *ctx)
     for (int i = 0; i < 20 && !b->error; i++) {
         memset(data, i, sizeof data);
         b->error = io_file_write_blocking(b->w->io, b->f, data, sizeof data,
-                                     (uint64_t)(40 * IO_BLOCK + i * 1000));
+                                          (uint64_t)(40 * IO_BLOCK + i * 1000));
         if (!b->error && io_file_read_blocking(b->w->io, b->f, back, sizeof back,
-                                          (uint64_t)(40 * IO_BLOCK + i * 1000)) != 1000)
+                                               (uint64_t)(40 * IO_BLOCK + i * 1000)) != 1000)
             b->error = -EIO;
         if (!b->error && memcmp(data, back, sizeof data) != 0) b->error = -EBADMSG;
     }

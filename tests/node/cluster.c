@@ -215,7 +215,8 @@ void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struc
                        bool held)
 {
     found(c, nodes, groups, 0,
-          &(struct node_config){.wal_segment_bytes = 256u << 10, .hold_cluster_version = held, .age = age});
+          &(struct node_config){
+              .wal_segment_bytes = 256u << 10, .hold_cluster_version = held, .age = age});
 }
 
 void cluster_init_large(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)

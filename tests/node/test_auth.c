@@ -74,7 +74,7 @@ TEST(a_proof_is_good_for_one_secret_one_connection_and_one_direction)
     for (uint64_t fresh = 2; fresh <= 3; fresh++) {
         buf_clear(&other);
         peer_auth_begin(&x, fresh == 2 ? BYTES("sixteen letters?") : secret, false,
-                    (uint64_t[4]){fresh}, &other);
+                        (uint64_t[4]){fresh}, &other);
         hear(&x, buf_bytes(&dialled), &other);
         assert_int_equal(x.state, PEER_AUTH_FAILED);
         assert_int_equal(other.size, FRAME); /* a challenge, and no response */

@@ -63,9 +63,9 @@ static void arrive(struct end *from, struct chunker *to, struct prng *r, struct 
         struct bytes frame, payload;
         struct shared_buf *whole;
         uint8_t type;
-        while (
-            done < held.size &&
-            (size = chunker_receive(to, bytes_of(held.data + done, held.size - done), &frame, &whole))) {
+        while (done < held.size &&
+               (size = chunker_receive(to, bytes_of(held.data + done, held.size - done), &frame,
+                                       &whole))) {
             assert_int_not_equal(size, SIZE_MAX);
             done += size;
             if (!frame.size) continue;
@@ -98,7 +98,8 @@ TEST(small_frames_pass_a_large_one_but_for_those_of_its_order)
     for (uint8_t i = 0; from.bulk.queued_bytes; i++) {
         struct buf small = frame_of((uint8_t)(100 + i), 20);
         chunker_flush(&from.bulk, &from.conn);
-        assert_true(from.conn.out.size < CHUNKER_BACKLOG_MAX + 2 * WIRE_CHUNK_BYTES); /* no more is ever ahead */
+        assert_true(from.conn.out.size <
+                    CHUNKER_BACKLOG_MAX + 2 * WIRE_CHUNK_BYTES); /* no more is ever ahead */
         buf_append_bytes(&from.conn.out, buf_bytes(&small));
         buf_deinit(&small);
         arrive(&from, &to, &r, &numbers);
@@ -125,7 +126,7 @@ TEST(values_are_lent_and_not_copied_before_their_turn)
     end_init(&from);
     chunker_init(&to);
     struct shared_buf *a = shared_buf_copy(bytes_of(text.data + 40, 100000)),
-                 *b = shared_buf_copy(bytes_of(text.data + 100040, text.size - 100040));
+                      *b = shared_buf_copy(bytes_of(text.data + 100040, text.size - 100040));
     buf_append(&head, text.data, 40);
     chunker_send(&from.bulk, 1, &head, (struct shared_buf *[]){a, NULL, b}, 3);
     assert_int_equal(a->refs, 2);

@@ -1,5 +1,5 @@
-/* A failed assertion in a data command fails only its request (redis/command/contain.h), wherever the
- * command is evaluated. Keys a and b are in groups 3 and 0 of four. */
+/* A failed assertion in a data command fails only its request (redis/command/contain.h), wherever
+ * the command is evaluated. Keys a and b are in groups 3 and 0 of four. */
 #include "cluster.h"
 
 #include "base/assert.h"

@@ -1,4 +1,5 @@
-/* Disks that go back in time: the node's peers know what it has forgotten (docs/internals/paxos.md, P20). */
+/* Disks that go back in time: the node's peers know what it has forgotten (docs/internals/paxos.md,
+ * P20). */
 #include "cluster.h"
 
 #include "base/mem.h"

@@ -129,7 +129,8 @@ TEST(the_largest_identity_fits)
     rig_init(&r);
     id.node_count = NODE_INITIAL_NODES_MAX;
     id.replicas = 7;
-    for (int i = 1; i <= NODE_INITIAL_NODES_MAX; i++) memset(id.address[i], 'h', sizeof id.address[i] - 1);
+    for (int i = 1; i <= NODE_INITIAL_NODES_MAX; i++)
+        memset(id.address[i], 'h', sizeof id.address[i] - 1);
     for (int i = 1; i <= NODE_NODES_MAX; i++) id.known[i] = (struct incarnation){1, 2};
     memset(id.join, 'j', sizeof id.join - 1);
     assert_int_equal(identity_save(r.io, &id), 0);
@@ -259,7 +260,8 @@ static void past_act(const struct past_world *from, int act, int depth)
         word = identity_compare(w.known, id->incarnation, id->history.id);
         if (word != IDENTITY_ROLLED_BACK && w.heard > w.disk.said)
             fail_msg("%u words were heard, and who is let in knows of %u", w.heard, w.disk.said);
-        if (word == IDENTITY_ROLLED_BACK && !w.disk.was_put_back) fail_msg("refused without a cause");
+        if (word == IDENTITY_ROLLED_BACK && !w.disk.was_put_back)
+            fail_msg("refused without a cause");
         if (word == IDENTITY_ROLLED_BACK) return;
         w.known = (struct incarnation){id->incarnation, id->history.id[0]};
         w.met = true;

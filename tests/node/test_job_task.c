@@ -668,8 +668,7 @@ TEST(attempts_in_processes_of_their_own_give_the_same_and_are_killed_in_endless_
     BEGIN(&o, "MAP", "LUA", BY_THREE, "REDUCE", "SUM");
     run_maps(&o);
     reduces_give(&o, KEYS * (KEYS - 1) / 2, 30);
-    for (uint32_t r = 0; r < REDUCES; r++)
-        say_of(&o, (uint16_t)(1 + r % 2), JOB_MSG_ACK, 2 + r, 1);
+    for (uint32_t r = 0; r < REDUCES; r++) say_of(&o, (uint16_t)(1 + r % 2), JOB_MSG_ACK, 2 + r, 1);
 
     BEGIN(&o, "MAP", "LUA", "function map() while true do end end", "REDUCE", "SUM");
     start_map(&o, 0, 2);

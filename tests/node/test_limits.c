@@ -1,5 +1,5 @@
-/* Counters that only rise, at and beyond their limits (docs/reference/limits.md), and snapshot leases. The
- * clusters start with their counters already near the limit under test. */
+/* Counters that only rise, at and beyond their limits (docs/reference/limits.md), and snapshot
+ * leases. The clusters start with their counters already near the limit under test. */
 #include "cluster.h"
 #include "internal_requests.h"
 

@@ -1,5 +1,6 @@
-/* Waiting for locks, on a simulated cluster (docs/internals/two-phase-commit.md, "Waiting for locks"). All times are the
- * simulated world's. With four groups, the keys a, b, c and d are in four different ones. */
+/* Waiting for locks, on a simulated cluster (docs/internals/two-phase-commit.md, "Waiting for
+ * locks"). All times are the simulated world's. With four groups, the keys a, b, c and d are in
+ * four different ones. */
 #include "cluster.h"
 
 #include "ring/ring.h"

@@ -1,5 +1,6 @@
-/* Writes and transactions that take long: on another thread (node/router/offload.c, coordinator/txn_offload.c),
- * and into the log in pieces (node/router/staged_write.c). Key a is of group 3, b and c are of others. */
+/* Writes and transactions that take long: on another thread (node/router/offload.c,
+ * coordinator/txn_offload.c), and into the log in pieces (node/router/staged_write.c). Key a is of
+ * group 3, b and c are of others. */
 #include "cluster.h"
 #include "node/core/clock.h"
 #include "internal_requests.h"

@@ -16,9 +16,9 @@ struct layers_pin {
 
 typedef bool each_row(void *ctx, struct bytes key, struct bytes value);
 enum engine_result __wrap_layers_pin_range(const struct layers_pin *p, struct bytes lo,
-                                          struct bytes hi, each_row *each, void *ctx);
+                                           struct bytes hi, each_row *each, void *ctx);
 enum engine_result __wrap_layers_pin_range(const struct layers_pin *p, struct bytes lo,
-                                          struct bytes hi, each_row *each, void *ctx)
+                                           struct bytes hi, each_row *each, void *ctx)
 {
     struct layers_pin *s = (struct layers_pin *)p;
     if (++s->reads == s->breaks) return ENGINE_E_IO;

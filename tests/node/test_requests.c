@@ -1122,10 +1122,12 @@ static void command_frame(struct buf *out, uint32_t group, uint64_t id)
 {
     struct bytes v[] = {BYTES("SET"), BYTES("k0"), BYTES("hostile")};
     size_t begun = wire_begin(out, WIRE_COMMAND);
-    wire_put_command(
-        out,
-        &(struct wire_command){
-            .id = id, .client = 1, .group = group, .version = 2, .reply_credit = 1000, .args = {v, 3}});
+    wire_put_command(out, &(struct wire_command){.id = id,
+                                                 .client = 1,
+                                                 .group = group,
+                                                 .version = 2,
+                                                 .reply_credit = 1000,
+                                                 .args = {v, 3}});
     wire_end(out, begun);
 }
 

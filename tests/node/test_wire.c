@@ -87,8 +87,9 @@ TEST(commands_and_their_replies_arrive_as_they_were_sent_many_in_a_frame)
     buf_clear(&b);
     begun = wire_begin(&b, WIRE_COMMAND);
     wire_put_command(
-        &b, &(struct wire_command){
-                .id = 7, .version = 2, .slot_lo = 300, .slot_hi = SLOT_COUNT, .reply_credit = 1000000});
+        &b,
+        &(struct wire_command){
+            .id = 7, .version = 2, .slot_lo = 300, .slot_hi = SLOT_COUNT, .reply_credit = 1000000});
     wire_end(&b, begun);
     r = reader_of(open_one(&b, WIRE_COMMAND));
     assert_true(wire_get_command(&r, &got, &storage));

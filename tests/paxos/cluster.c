@@ -360,7 +360,7 @@ static void restore(struct cluster *c, struct replica *r, const struct paxos_sin
             uint32_t wanted = paxos_restore_window_needed(r->px, e.position);
             if (wanted > r->capacity) {
                 free(paxos_window_replace(r->px, r->ring = mem_alloc(wanted * paxos_cell_size()),
-                                        wanted));
+                                          wanted));
                 r->capacity = wanted;
             }
             paxos_restore_entry(r->px, &e, sink);

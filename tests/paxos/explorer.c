@@ -202,9 +202,10 @@ static void on_append(struct xreplica *r, struct xrecord rec)
         const struct paxos_entry *e = &rec.entry;
         if (r->px.role == PAXOS_LEADER) w->under[b][e->position] = number_of(&r->px.opt.config);
         if (e->kind == PAXOS_CONFIG)
-            w->config[b][e->position] = (struct xconfig){
-                (uint8_t)(e->hash - CONFIG_VALUE), (uint8_t)e->base.position,
-                (uint8_t)(ballot_index(e->base.origin) + 1), (uint8_t)(ballot_index(e->origin) + 1)};
+            w->config[b][e->position] =
+                (struct xconfig){(uint8_t)(e->hash - CONFIG_VALUE), (uint8_t)e->base.position,
+                                 (uint8_t)(ballot_index(e->base.origin) + 1),
+                                 (uint8_t)(ballot_index(e->origin) + 1)};
     }
     r->tail[r->tail_count++] = rec;
 }

@@ -279,17 +279,17 @@ static inline void node_supported(struct node *n, uint16_t peer, uint64_t mark)
 
 #define E(pos, b_, letter, base_pos, base_born)                                                    \
     {                                                                                              \
-        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                  \
+        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                \
         .hash = (letter), .size = 10, .kind = PAXOS_DATA, .value = (void *)(uintptr_t)(letter)     \
     }
 #define CONFIG(pos, b_, letter, base_pos, base_born)                                               \
     {                                                                                              \
-        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                  \
+        .position = pos, .ballot = b_, .origin = b_, .base = {base_pos, base_born},                \
         .hash = (letter), .size = 10, .kind = PAXOS_CONFIG, .value = (void *)(uintptr_t)(letter)   \
     }
 #define NOOP(pos, b_)                                                                              \
     {                                                                                              \
-        .position = pos, .ballot = b_, .origin = b_, .kind = PAXOS_NOOP                              \
+        .position = pos, .ballot = b_, .origin = b_, .kind = PAXOS_NOOP                            \
     }
 #define ENTRIES(...)                                                                               \
     .entries = (struct paxos_entry[]){__VA_ARGS__},                                                \

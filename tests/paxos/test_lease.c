@@ -48,9 +48,9 @@ TEST(answers_to_what_was_never_sent_are_not_believed)
     struct lease_reply future = {.incarnation = 1, .seq = hb.seq + 1, .t_send = 1000, .mark = 9};
     struct lease_reply ahead = {.incarnation = 1, .seq = hb.seq, .t_send = 5000, .mark = 9};
     struct lease_reply former = {.incarnation = 1,
-                                  .seq = 2ull << 32 | 1,
-                                  .t_send = 900,
-                                  .mark = 9}; /* to my last incarnation */
+                                 .seq = 2ull << 32 | 1,
+                                 .t_send = 900,
+                                 .mark = 9}; /* to my last incarnation */
     lease_on_reply(&t, 2, &future, 2000);
     lease_on_reply(&t, 2, &ahead, 2000);
     lease_on_reply(&t, 2, &former, 2000);

@@ -51,7 +51,8 @@ TEST(a_message_is_read_back_as_it_was_written)
     for (int i = 0; i < 2; i++) {
         assert_true(r[i].position == e[i].position && r[i].ballot == e[i].ballot &&
                     r[i].origin == e[i].origin);
-        assert_true(r[i].base.position == e[i].base.position && r[i].base.origin == e[i].base.origin);
+        assert_true(r[i].base.position == e[i].base.position &&
+                    r[i].base.origin == e[i].base.origin);
         assert_true(r[i].hash == e[i].hash && r[i].size == e[i].size && r[i].kind == e[i].kind &&
                     !r[i].value);
     }

@@ -1,6 +1,7 @@
-/* The rules of reconfiguration, one test a rule (docs/internals/paxos.md, P13 to P19). Configurations are the
- * small letters of node.h: a = {1,2,3}, b = {2,3,4}, c = {4}, d = {1,2}, e = {1,2,3, learner 4},
- * f = {1,2, witness 3}, g = {1,4,5}, h = {4,5,6}, i = {1, learner 2}, j = {learner 1,4,5}. */
+/* The rules of reconfiguration, one test a rule (docs/internals/paxos.md, P13 to P19).
+ * Configurations are the small letters of node.h: a = {1,2,3}, b = {2,3,4}, c = {4}, d = {1,2}, e =
+ * {1,2,3, learner 4}, f = {1,2, witness 3}, g = {1,4,5}, h = {4,5,6}, i = {1, learner 2}, j =
+ * {learner 1,4,5}. */
 #include "node.h"
 #include "base/prng.h"
 

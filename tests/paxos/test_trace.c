@@ -1,5 +1,5 @@
-/* The machine's rules, one test a rule (docs/internals/paxos.md has the numbers): an event goes in, the trace
- * of effects is compared. */
+/* The machine's rules, one test a rule (docs/internals/paxos.md has the numbers): an event goes in,
+ * the trace of effects is compared. */
 #include "node.h"
 #include "base/prng.h"
 

@@ -124,7 +124,8 @@ void session_run(struct bytes choices, struct session_stats *stats)
     world_init(&s.world);
     s.world.scripts = script_engine_runner(engine);
     s.world.limits = usual;
-    if (grammar_one_in(&s.grammar, 4)) assert_true(notify_parse_flags(BYTES("KEA"), &s.world.events));
+    if (grammar_one_in(&s.grammar, 4))
+        assert_true(notify_parse_flags(BYTES("KEA"), &s.world.events));
     while (reader_remaining(&s.grammar.choices) && !s.grammar.choices.bad) step(&s);
     buf_deinit(&s.payload), buf_deinit(&s.reply), buf_deinit(&s.other_reply);
     world_deinit(&s.world);

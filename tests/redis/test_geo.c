@@ -32,15 +32,16 @@ TEST(whatever_lies_in_a_shape_is_covered)
     prng_init(&r, 1);
     for (int i = 0; i < 300000; i++) {
         double size = pow(10, between(&r, 0, 7.5)), near = size / 111000;
-        struct geohash_shape s = {.center = {between(&r, -180, 180),
-                                           between(&r, -GEOHASH_LATITUDE_MAX, GEOHASH_LATITUDE_MAX)},
-                                .box = i % 2,
-                                .radius = size,
-                                .width = size * between(&r, 0, 4),
-                                .height = size * between(&r, 0, 4)};
+        struct geohash_shape s = {
+            .center = {between(&r, -180, 180),
+                       between(&r, -GEOHASH_LATITUDE_MAX, GEOHASH_LATITUDE_MAX)},
+            .box = i % 2,
+            .radius = size,
+            .width = size * between(&r, 0, 4),
+            .height = size * between(&r, 0, 4)};
         if (i % 3 == 0) s.center.longitude = i % 4 < 2 ? 180 : -180;
         struct geohash_point p = {s.center.longitude + between(&r, -near, near) * (i % 5 ? 1 : 20),
-                                s.center.latitude + between(&r, -near, near)};
+                                  s.center.latitude + between(&r, -near, near)};
         p.longitude = remainder(p.longitude, 360);
         if (fabs(p.latitude) > GEOHASH_LATITUDE_MAX) continue;
         uint64_t score = geohash_encode(p, GEOHASH_LATITUDE_MAX);

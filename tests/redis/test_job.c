@@ -577,11 +577,11 @@ static void put_snapshot(struct world *w, uint64_t cut, uint64_t job)
     struct buf part = {0}, row = {0};
     db_snapshot_part_put(&part, &(struct db_snapshot_meta_part){0, 0, 16384, 1});
     db_snapshot_meta_put(&row, &(struct db_snapshot_meta){.id = cut,
-                                                  .expires_ms = 60000,
-                                                  .node = 1,
-                                                  .job = job,
-                                                  .parts = 1,
-                                                  .part = buf_bytes(&part)});
+                                                          .expires_ms = 60000,
+                                                          .node = 1,
+                                                          .job = job,
+                                                          .parts = 1,
+                                                          .part = buf_bytes(&part)});
     struct said s = said("SNAPSHOT", "PUT");
     word(&s, buf_bytes(&row));
     EXPECT_SAID(w, s, "OK");

@@ -94,8 +94,9 @@ TEST(numbers_for_people_have_no_exponent_and_no_idle_zeros)
 
 TEST(a_reply_is_read_back_as_a_status_and_a_value)
 {
-    struct parsed_reply all = reply_parse(BYTES("*4\r\n:-7\r\n$3\r\na\r\n\r\n$-1\r\n-TRYAGAIN soon\r\n")),
-                   item;
+    struct parsed_reply all = reply_parse(
+                            BYTES("*4\r\n:-7\r\n$3\r\na\r\n\r\n$-1\r\n-TRYAGAIN soon\r\n")),
+                        item;
     assert_true(reply_parse_next(&all, &item) && reply_is_integer(item, -7));
     assert_true(reply_parse_next(&all, &item) && item.type == REPLY_TYPE_STRING);
     EXPECT_BYTES(item.bytes, "a\r\n");

@@ -436,8 +436,9 @@ static const char *const long_key[LONG_KEYS] = {"{a}1", "{a}2", "b"}; /* two of 
 /* Often at the edge of a piece, or near it. */
 static size_t some_size(struct long_twin *t, size_t most)
 {
-    size_t n = prng_below(&t->r, 4) ? prng_below(&t->r, 4) * STRING_VALUE_CHUNK + prng_below(&t->r, 5)
-                                    : prng_below(&t->r, LONG_MAX);
+    size_t n = prng_below(&t->r, 4)
+                   ? prng_below(&t->r, 4) * STRING_VALUE_CHUNK + prng_below(&t->r, 5)
+                   : prng_below(&t->r, LONG_MAX);
     n = n > 2 ? n - 2 : n;
     return n < most ? n : most;
 }

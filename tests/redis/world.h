@@ -43,10 +43,10 @@ struct world {
     const struct user *user;       /* who runs the commands; NULL at first: has all rights */
     uint8_t level;                 /* of the cluster; the highest at first */
     struct world_limits limits;    /* a command beyond them is answered with WORLD_REFUSED */
-    uint16_t events;               /* keyspace notifications (redis/command/notify.h); none at first */
-    bool once;                     /* leave the second run and the checks out (for speed) */
-    bool wrote;                    /* the last command had effects */
-    uint32_t misses;               /* the last command's, in its second run */
+    uint16_t events; /* keyspace notifications (redis/command/notify.h); none at first */
+    bool once;       /* leave the second run and the checks out (for speed) */
+    bool wrote;      /* the last command had effects */
+    uint32_t misses; /* the last command's, in its second run */
 
     struct view view;
     struct resp_args args;
@@ -84,7 +84,8 @@ struct bytes world_run_raw(struct world *w, struct bytes *v, uint32_t count);
  * view refused; otherwise `reply` holds the raw reply. */
 bool world_try(struct world *w, const struct cmd_args *a, struct world_limits limits,
                struct buf *reply);
-/* Converts RESTORE's payload as the client's node does (redis/types/dump.h). The result lies in `out`. */
+/* Converts RESTORE's payload as the client's node does (redis/types/dump.h). The result lies in
+ * `out`. */
 struct bytes world_restore_payload(const struct world *w, struct bytes payload, struct buf *out);
 /* One raw reply as text in the notation above, appended to `out`. */
 void world_text(struct bytes reply, struct buf *out);

@@ -175,7 +175,8 @@ static inline void value_begin(struct buf *v)
 
 static inline void site_apply(struct shard *s, struct bytes value)
 {
-    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {
+        .position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     assert_true(shard_apply(s, &e, true, value, false));
 }
 

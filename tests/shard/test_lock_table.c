@@ -251,7 +251,8 @@ static struct twin_owner *twin_begin(struct twin *t, struct txn_id id, uint64_t 
 static bool twin_older(const struct twin_owner *a, uint64_t start, struct txn_id id)
 {
     if (a->start != start) return a->start < start;
-    return a->id.coordinator < id.coordinator || (a->id.coordinator == id.coordinator && a->id.seq < id.seq);
+    return a->id.coordinator < id.coordinator ||
+           (a->id.coordinator == id.coordinator && a->id.seq < id.seq);
 }
 
 static bool twin_in_the_way(const struct twin_owner *o, struct txn_id id, unsigned key,
@@ -348,7 +349,8 @@ static unsigned below(struct rig *r, unsigned bound)
     return (unsigned)prng_below(&r->random, bound);
 }
 
-/* One of OWNERS ids. Those of a pair have one hash in the table of owners (src/shard/lock_table.c). */
+/* One of OWNERS ids. Those of a pair have one hash in the table of owners (src/shard/lock_table.c).
+ */
 static struct txn_id id_at(unsigned n)
 {
     uint64_t who = n / 8, seq = n / 2 % 4;

@@ -99,7 +99,8 @@ TEST(a_record_is_listed_as_it_was_written)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update b[3] = {birth(7, 3, 100, 200), birth(2, 9, 200, 16384), birth(300, 1, 0, 1)};
+    struct shard_record_update b[3] = {birth(7, 3, 100, 200), birth(2, 9, 200, 16384),
+                                       birth(300, 1, 0, 1)};
     b[0].record.applied = 12345678901;
     b[0].record.last_valid = (struct paxos_id){5, 6};
     b[0].record.now_ms = -7;
@@ -155,7 +156,8 @@ TEST(replicas_whose_slots_overlap_are_refused)
 {
     struct rig r;
     rig_init(&r);
-    struct shard_record_update a = birth(1, 1, 0, 8), over = birth(2, 1, 7, 16), next = birth(3, 1, 8, 16);
+    struct shard_record_update a = birth(1, 1, 0, 8), over = birth(2, 1, 7, 16),
+                               next = birth(3, 1, 8, 16);
     struct shard_record_update both[2] = {birth(4, 1, 100, 201), birth(5, 1, 200, 300)};
     assert_int_equal(write_records(&r, &a, 1), 0);
     assert_int_equal(write_records(&r, &over, 1), -EEXIST);
@@ -244,7 +246,8 @@ TEST(a_damaged_record_is_told_and_not_opened)
     assert_int_equal(s->keys, 11);
     shard_check(s);
     shard_free(s);
-    shard_record_encode_count(&good, (struct shard_slot_count){8, 0, 1}); /* a slot of somebody else */
+    shard_record_encode_count(&good,
+                              (struct shard_slot_count){8, 0, 1}); /* a slot of somebody else */
     write_raw(&r, 1, buf_bytes(&good));
     assert_false(list(&r));
     assert_null(open_shard(&r, 1, NULL));
@@ -270,7 +273,8 @@ TEST(a_shard_without_a_record_is_not_opened)
 static bool apply_put(struct shard *s, struct bytes key, struct bytes value)
 {
     struct buf v = {0};
-    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {
+        .position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     buf_u8(&v, 1);
     buf_u64(&v, 5);
     effects_put(&v, key, value);

@@ -452,7 +452,7 @@ static struct model *model_new(uint64_t seed, bool rocks)
                         BYTES("founding"));
     for (uint16_t i = 0; i < SITES; i++) {
         struct shard_record_update b[2] = {{site_record(0, i + 1, 0, SLOTS / 2), false},
-                                   {site_record(1, i + 1, SLOTS / 2, SLOTS), false}};
+                                           {site_record(1, i + 1, SLOTS / 2, SLOTS), false}};
         b[0].record.config = b[1].record.config = BYTES("founding");
         site_init(&m->site[i], rocks);
         assert_int_equal(shard_write_records_now(m->site[i].engine, b, 2), 0);

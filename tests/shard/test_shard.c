@@ -57,7 +57,8 @@ static void replica_open(struct replica *r, uint32_t miss_ppm, uint64_t seed)
     engine_mem_set_miss(r->engine, miss_ppm, seed);
     r->cache = value_cache_new(16u << 10);
     if (!r->shard) { /* the first time */
-        struct shard_record_update b = {.record = {.state = SHARD_LIVE, .replica = 1, .slot_hi = SLOTS}};
+        struct shard_record_update b = {
+            .record = {.state = SHARD_LIVE, .replica = 1, .slot_hi = SLOTS}};
         assert_int_equal(shard_write_records_now(r->engine, &b, 1), 0);
     }
     r->shard = shard_new(&(struct shard_options){.io = &r->pool.io,
@@ -443,7 +444,8 @@ TEST(a_key_of_another_group_is_refused)
 static bool apply_value(struct rig *r, struct bytes value)
 {
     struct shard *s = r->follower.shard;
-    struct paxos_entry e = {.position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
+    struct paxos_entry e = {
+        .position = s->applied + 1, .ballot = 9, .origin = 9, .kind = PAXOS_DATA};
     return shard_apply(s, &e, true, value, false);
 }
 

@@ -201,12 +201,14 @@ TEST(what_was_cached_of_the_old_state_is_not_read_after_an_install)
     for (int i = 0; i < 3; i++) site_wipe(r.from.shard[1]), site_put(r.from.shard[1], 3, 1, "new");
     assert_int_equal(site_flush(&r.from, 1) + site_flush(&r.to, 1), 0);
     key_of(&key, 3, 1);
-    assert_int_equal(layers_get(r.to.shard[1]->layers, buf_bytes(&key), true, &value), ENGINE_FOUND);
+    assert_int_equal(layers_get(r.to.shard[1]->layers, buf_bytes(&key), true, &value),
+                     ENGINE_FOUND);
     EXPECT_BYTES(value, "old");
     struct snapshot_out *o = snapshot_out_new(r.from.shard[1]);
     site_close_shard(&r.to, 1);
     assert_int_equal(site_transfer(&r.from, o, &r.to, 1, 4), 0);
-    assert_int_equal(layers_get(r.to.shard[1]->layers, buf_bytes(&key), true, &value), ENGINE_FOUND);
+    assert_int_equal(layers_get(r.to.shard[1]->layers, buf_bytes(&key), true, &value),
+                     ENGINE_FOUND);
     EXPECT_BYTES(value, "new");
     snapshot_out_free(o);
     buf_deinit(&key);

@@ -290,7 +290,7 @@ TEST(a_split_is_alone_in_its_entry_and_nothing_is_written_behind_it_until_it_is_
     shard_begin_leading(one, one->applied + 1);
     assert_int_equal(act(one, &v, &high), VIEW_ALLOWED);
     uint64_t objid = high.objid;
-    assert_int_equal(objid, 501ull << 16);              /* objid_base and position */
+    assert_int_equal(objid, 501ull << 16);                    /* objid_base and position */
     assert_int_equal(act(one, &v, &split), VIEW_RETRY_LATER); /* the batch has something */
     choose_batch(one);
     assert_int_equal(act(one, &v, &split), VIEW_ALLOWED);

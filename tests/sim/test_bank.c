@@ -54,7 +54,7 @@ static bool transfer(struct bank_twin *k, uint32_t teller)
     do {                                                                                           \
         if (call) fail_msg("%s is not caught", #call);                                             \
         if (!strstr((k)->j.why, words)) fail_msg("'%s' does not say '%s'", (k)->j.why, words);     \
-        bank_checker_deinit(&(k)->j);                                                                \
+        bank_checker_deinit(&(k)->j);                                                              \
     } while (0)
 
 /* ---- what is right ---- */

@@ -54,7 +54,8 @@ TEST(each_kind_is_counted_by_hand)
         expect(&rows, is[i].rows);
     }
     jobs_rows_clear(&rows);
-    assert_false(jobs_expected(&(struct jobs_plan){.kind = JOBS_FAILING, .failing_letter = 'h'}, &r, &rows));
+    assert_false(
+        jobs_expected(&(struct jobs_plan){.kind = JOBS_FAILING, .failing_letter = 'h'}, &r, &rows));
     assert_false(jobs_records_add(&r, BYTES("h1"), BYTES("hash"), BYTES("")));
     jobs_rows_deinit(&rows);
     buf_deinit(&r.blobs);

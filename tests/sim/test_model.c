@@ -31,8 +31,8 @@ static void live(uint64_t seed, int commands)
         if (prng_below(&random, 3))
             model_next_write(t, (uint64_t)now_ms, &request, &expected);
         else
-            model_next_read(t, (uint32_t)prng_below(&random, MODEL_READ_KINDS), (uint64_t)now_ms, &request,
-                      &expected);
+            model_next_read(t, (uint32_t)prng_below(&random, MODEL_READ_KINDS), (uint64_t)now_ms,
+                            &request, &expected);
         struct bytes whole = run(&w, &request);
         if (w.wrote) written_ms = w.now_ms;
         if (!bytes_equal(whole, buf_bytes(&expected)) &&

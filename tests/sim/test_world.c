@@ -384,7 +384,8 @@ TEST(time_may_pass_between_two_readings_of_the_clock_in_one_turn)
     struct toy t = {0};
     struct world *w = toy_world(8);
     toy_start(&t, w, 0, false);
-    *world_cpu(w, 0) = (struct world_cpu){.stall_ppm = 500000, .stall_ns = SECOND, .iteration_ns = 1};
+    *world_cpu(w, 0) =
+        (struct world_cpu){.stall_ppm = 500000, .stall_ns = SECOND, .iteration_ns = 1};
     uint64_t jumps = 0, last = 0;
     for (int turn = 0; turn < 50; turn++) {
         world_enter(w, 0);
@@ -483,8 +484,8 @@ TEST(a_crash_keeps_what_was_completed_and_tears_only_what_was_under_way)
             uint64_t word[IO_BLOCK / 8];
             const struct lane *l = &was[(b - 1) % 4];
             size_t right = 0;
-            assert_int_equal(io_file_read_blocking(t.io, t.file, word, IO_BLOCK, (b - 1) * IO_BLOCK),
-                             IO_BLOCK);
+            assert_int_equal(
+                io_file_read_blocking(t.io, t.file, word, IO_BLOCK, (b - 1) * IO_BLOCK), IO_BLOCK);
             for (size_t k = 0; k < IO_BLOCK / 8; k++) {
                 assert_true(word[k] == b || word[k] == 0);
                 right += word[k] == b;

@@ -52,7 +52,7 @@ TEST(a_flush_under_way_hides_nothing_and_a_second_one_is_refused)
         EXPECT_BYTES(world_get(&w, "a1", true), "new");
         world_flush(&w, 2, "r");
         assert_false(layers_flush(w.space, 2, BYTES("r"))); /* nothing happened since */
-        world_flush(&w, 3, "r");                           /* only the position moved */
+        world_flush(&w, 3, "r");                            /* only the position moved */
     }
 }
 
@@ -379,12 +379,12 @@ TEST(a_space_without_a_cache_works_too)
         world_put(&w, 1, "a1", "one");
         world_flush(&w, 1, "r");
         struct layers_options o = {.io = &w.pool.io,
-                                  .engine = w.engine,
-                                  .lo = BYTES("a"),
-                                  .hi = BYTES("z"),
-                                  .applied_key = APPLIED_KEY,
-                                  .flushed = world_flushed,
-                                  .ctx = &w};
+                                   .engine = w.engine,
+                                   .lo = BYTES("a"),
+                                   .hi = BYTES("z"),
+                                   .applied_key = APPLIED_KEY,
+                                   .flushed = world_flushed,
+                                   .ctx = &w};
         struct layers *bare = layers_new(&o);
         struct bytes one, again;
         assert_int_equal(layers_get(bare, BYTES("a1"), true, &one), ENGINE_FOUND);

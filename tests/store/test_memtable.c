@@ -273,7 +273,8 @@ TEST(the_tree_agrees_with_a_sorted_array_on_keys_of_awkward_shapes)
         key = odd_key(&r, room);
         size_t at = model_lower(m, key);
         bool there = at < m->count && bytes_equal(m->key[at], key);
-        assert_int_equal(memtable_get(t, key, &value, NULL), there ? MEMTABLE_VALUE : MEMTABLE_NONE);
+        assert_int_equal(memtable_get(t, key, &value, NULL),
+                         there ? MEMTABLE_VALUE : MEMTABLE_NONE);
         if (there) check_number(value, m->value[at]);
     }
     assert_int_equal(memtable_keys(t), m->count);
@@ -286,7 +287,8 @@ TEST(the_tree_agrees_with_a_sorted_array_on_keys_of_awkward_shapes)
         struct bytes k;
         memtable_seek(t, key, UINT64_MAX, &c);
         for (size_t j = at; j < at + 70; j++) {
-            assert_int_equal(memtable_next(&c, &k, &value), j < m->count ? MEMTABLE_VALUE : MEMTABLE_NONE);
+            assert_int_equal(memtable_next(&c, &k, &value),
+                             j < m->count ? MEMTABLE_VALUE : MEMTABLE_NONE);
             if (j >= m->count) break;
             assert_true(bytes_equal(k, m->key[j]));
             check_number(value, m->value[j]);
@@ -320,7 +322,8 @@ TEST(keys_that_rise_fill_their_leaves_and_dropping_them_all_leaves_nothing)
     memtable_seek(t, key_of(5, room), UINT64_MAX, &c);
     assert_int_equal(memtable_next(&c, &k, &v), MEMTABLE_NONE);
     for (uint64_t i = 0; i < 1000; i++)
-        memtable_put(t, 1, key_of(i * 77 % 1000, room), (struct bytes){0}); /* into emptied leaves */
+        memtable_put(t, 1, key_of(i * 77 % 1000, room),
+                     (struct bytes){0}); /* into emptied leaves */
     memtable_check(t);
     assert_int_equal(memtable_keys(t), 1000);
     memtable_free(t);
@@ -371,7 +374,7 @@ static void churn_step(struct churn *c)
     uint8_t room[8];
     for (int i = 0; i < 20; i++)
         memtable_put(c->table, c->position + 1, key_of(prng_below(&c->random, 2 * KEPT_KEYS), room),
-                  BYTES("later"));
+                     BYTES("later"));
     if (prng_below(&c->random, 500) == 0) memtable_wipe(c->table, c->position + 1);
     if (prng_below(&c->random, 4))
         memtable_drop_pending(c->table);

@@ -63,13 +63,13 @@ static inline void world_open(struct world *w)
     }
     w->cache = value_cache_new(64u << 10);
     struct layers_options o = {.io = &w->pool.io,
-                              .engine = w->engine,
-                              .cache = w->cache,
-                              .lo = BYTES("a"),
-                              .hi = BYTES("z"),
-                              .applied_key = APPLIED_KEY,
-                              .flushed = world_flushed,
-                              .ctx = w};
+                               .engine = w->engine,
+                               .cache = w->cache,
+                               .lo = BYTES("a"),
+                               .hi = BYTES("z"),
+                               .applied_key = APPLIED_KEY,
+                               .flushed = world_flushed,
+                               .ctx = w};
     w->space = layers_new(&o);
 }
 

@@ -1,5 +1,6 @@
-/* The explorer of transactions over groups: the real coordinator (txn/twopc.h) and the real commands
- * that it asks of groups (redis/internal/participant.h), with everything around them modelled small.
+/* The explorer of transactions over groups: the real coordinator (txn/twopc.h) and the real
+ * commands that it asks of groups (redis/internal/participant.h), with everything around them
+ * modelled small.
  *
  * A world is some groups of one key each (a log, a leader's lock table: explorer_group.c), some
  * transactions, each with its coordinator (or commands of one group), what these ask of groups,
@@ -9,8 +10,8 @@
  * prefix of what was not chosen; a coordinator is gone; a connection is lost with what was asked,
  * so that nobody knows whether it is done (a write; it may still arrive) or it is asked twice (a
  * read); a command was certainly not done; a coordinator gives up; a group with a record of a
- * transaction asks its anchor, or the anchor tells everybody and forgets, as node/replica/txn_locks.c
- * has it; an open owner is dropped.
+ * transaction asks its anchor, or the anchor tells everybody and forgets, as
+ * node/replica/txn_locks.c has it; an open owner is dropped.
  *
  * A transaction appends its own letter to the keys that it writes to, so that a key's value tells
  * who wrote it and in which order.
@@ -258,8 +259,9 @@ static void put_effects(uint32_t t, uint32_t g, struct buf *out)
 static uint16_t record_of(const struct driver *d, uint32_t g)
 {
     struct buf groups = {0}, items = {0}, effects = {0}, record = {0};
-    struct txn_record r = {
-        .state = TXN_PREPARED, .start = start_of_txn(d->t), .primary = d->group[d->machine.primary]};
+    struct txn_record r = {.state = TXN_PREPARED,
+                           .start = start_of_txn(d->t),
+                           .primary = d->group[d->machine.primary]};
     for (uint32_t i = 0; i < d->count; i++)
         if (d->part[i].writes) buf_u32(&groups, d->group[i]), r.count++;
     group_items(g, true, &items);
@@ -286,9 +288,14 @@ bool exclusive(uint32_t t, uint32_t g)
 }
 
 static const uint8_t kind_of[] = {
-    [TXN_FX_LOCK] = LOCK,         [TXN_FX_VALIDATE] = HOLDS,     [TXN_FX_PREPARE] = PREPARE,
-    [TXN_FX_APPLY] = APPLY,       [TXN_FX_DECIDE] = DECIDE,   [TXN_FX_FINISH] = FINISH,
-    [TXN_FX_QUERY_PREPARED] = PREPARED, [TXN_FX_RESOLVE] = RESOLVE,
+    [TXN_FX_LOCK] = LOCK,
+    [TXN_FX_VALIDATE] = HOLDS,
+    [TXN_FX_PREPARE] = PREPARE,
+    [TXN_FX_APPLY] = APPLY,
+    [TXN_FX_DECIDE] = DECIDE,
+    [TXN_FX_FINISH] = FINISH,
+    [TXN_FX_QUERY_PREPARED] = PREPARED,
+    [TXN_FX_RESOLVE] = RESOLVE,
 };
 
 static void send_part(const struct driver *d, uint32_t g)

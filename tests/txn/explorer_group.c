@@ -390,7 +390,8 @@ static void evaluate(struct xask *a, const struct cmd_args *args)
         from.saw = w->group[a->group].pending;
     }
     if (a->kind != LOCK && a->kind < APPEND) txn_evaluated(&table, command[a->kind], args, 0);
-    if (a->kind < APPEND) from.saw = (uint32_t)txn_reply_position(&table, command[a->kind], args, from.saw);
+    if (a->kind < APPEND)
+        from.saw = (uint32_t)txn_reply_position(&table, command[a->kind], args, from.saw);
     a->place = (uint8_t)from.saw;
     a->stage = from.saw && !MUTANT(MUTANT_REPLY_BEFORE_CHOSEN) ? HELD : ANSWERED;
 }
@@ -476,7 +477,8 @@ void group_change(uint32_t g, uint32_t keep)
     memset(x->owner, 0, sizeof x->owner);
     locks_clear(&table);
     table.tokens = TXNS;
-    for (uint32_t t = 0; t < bound.txns && !MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED); t++) restore(g, t);
+    for (uint32_t t = 0; t < bound.txns && !MUTANT(MUTANT_TXN_LOCKS_NOT_RESTORED); t++)
+        restore(g, t);
     table_store(g);
 }
 

@@ -1,5 +1,5 @@
-/* The classifier, a row a case: what is on disk, whether it opens, and where it was cut. docs/internals/formats.md,
- * "Torn or corrupt". */
+/* The classifier, a row a case: what is on disk, whether it opens, and where it was cut.
+ * docs/internals/formats.md, "Torn or corrupt". */
 #include "test.h"
 
 #include "base/hash.h"
@@ -161,11 +161,11 @@ static void put_word(struct fake_io *f, const char *p, const char *end)
     uint8_t *data = fake_find(f, name)->data + page * IO_BLOCK;
     if (h.page_index == UINT32_MAX) h.page_index = (uint32_t)page;
     struct wal_segment_header s = {.wal_id = LOG_ID,
-                               .sequence = h.sequence,
-                               .epoch = h.epoch,
-                               .lsn = h.lsn,
-                               .synced = h.synced,
-                               .oldest = h.oldest};
+                                   .sequence = h.sequence,
+                                   .epoch = h.epoch,
+                                   .lsn = h.lsn,
+                                   .synced = h.synced,
+                                   .oldest = h.oldest};
     if (block)
         put_block(&h, data);
     else if (!zeros)
@@ -198,7 +198,8 @@ static void expect_no_header_beyond_the_cut(const struct rig *g)
     for (uint32_t i = 0; i < g->f.file_count; i++) {
         const struct fake_file *f = &g->f.file[i];
         struct wal_segment_header h;
-        if (!f->data || wal_segment_header_decode(bytes_of(f->data, f->size), &h) != WAL_DECODE_OK) continue;
+        if (!f->data || wal_segment_header_decode(bytes_of(f->data, f->size), &h) != WAL_DECODE_OK)
+            continue;
         if (h.sequence >= g->l->segment[0]->sequence)
             assert_string_equal(wal_segment_of(g->l, h.sequence)->name, f->name);
     }

@@ -154,7 +154,8 @@ static void expect_same(const struct model *m, const struct wal_record *r, uint6
         assert_true(r->chosen > expected.chosen && later && later->group == r->group);
     }
     assert_true(r->entry.position == expected.entry.position);
-    assert_true(r->entry.ballot == expected.entry.ballot && r->entry.origin == expected.entry.origin);
+    assert_true(r->entry.ballot == expected.entry.ballot &&
+                r->entry.origin == expected.entry.origin);
     assert_true(r->entry.base.position == expected.entry.base.position &&
                 r->entry.base.origin == expected.entry.base.origin);
     assert_true(r->entry.hash == expected.entry.hash && r->entry.size == expected.entry.size);

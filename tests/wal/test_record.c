@@ -35,9 +35,9 @@ static bool same(const struct wal_record *a, const struct wal_record *b)
     return a->type == b->type && a->group == b->group && a->replica == b->replica &&
            a->promised == b->promised && a->chosen == b->chosen &&
            bytes_equal(a->value, b->value) && x->position == y->position &&
-           x->ballot == y->ballot && x->origin == y->origin && x->base.position == y->base.position &&
-           x->base.origin == y->base.origin && x->hash == y->hash && x->size == y->size &&
-           x->kind == y->kind;
+           x->ballot == y->ballot && x->origin == y->origin &&
+           x->base.position == y->base.position && x->base.origin == y->base.origin &&
+           x->hash == y->hash && x->size == y->size && x->kind == y->kind;
 }
 
 TEST(a_record_is_read_as_it_was_written_and_no_prefix_or_flip_of_it_is)
@@ -104,15 +104,15 @@ TEST(a_block_is_taken_only_whole_in_its_place_and_of_its_log)
 {
     static uint8_t page[2 * IO_BLOCK];
     struct wal_block_header h = {.wal_id = ID,
-                             .sequence = 3,
-                             .epoch = 1,
-                             .lsn = 9,
-                             .synced = 8,
-                             .oldest = 1,
-                             .page_index = 5,
-                             .count = 1,
-                             .payload = 5000},
-                        back;
+                                 .sequence = 3,
+                                 .epoch = 1,
+                                 .lsn = 9,
+                                 .synced = 8,
+                                 .oldest = 1,
+                                 .page_index = 5,
+                                 .count = 1,
+                                 .payload = 5000},
+                            back;
     memset(page, 'v', sizeof page);
     wal_block_encode(&h, page);
     assert_true(page[sizeof h + 4999] == 'v' && page[sizeof h + 5000] == 0 &&
@@ -138,23 +138,25 @@ TEST(a_segment_header_covers_its_whole_block)
 {
     uint8_t page[IO_BLOCK];
     struct wal_segment_header h = {.wal_id = ID,
-                               .sequence = 3,
-                               .epoch = 2,
-                               .lsn = 10,
-                               .synced = 4,
-                               .oldest = 1},
-                          back;
+                                   .sequence = 3,
+                                   .epoch = 2,
+                                   .lsn = 10,
+                                   .synced = 4,
+                                   .oldest = 1},
+                              back;
     wal_segment_header_encode(&h, page);
     assert_int_equal(wal_segment_header_decode(bytes_of(page, sizeof page), &back), WAL_DECODE_OK);
     assert_true(back.sequence == 3 && back.epoch == 2 && back.lsn == 10 && back.synced == 4 &&
                 back.oldest == 1);
     for (size_t at = 0; at < sizeof page; at++) {
         page[at] ^= 8;
-        assert_int_equal(wal_segment_header_decode(bytes_of(page, sizeof page), &back), WAL_DECODE_INVALID);
+        assert_int_equal(wal_segment_header_decode(bytes_of(page, sizeof page), &back),
+                         WAL_DECODE_INVALID);
         page[at] ^= 8;
     }
     memset(page, 0, sizeof page);
-    assert_int_equal(wal_segment_header_decode(bytes_of(page, sizeof page), &back), WAL_DECODE_EMPTY);
+    assert_int_equal(wal_segment_header_decode(bytes_of(page, sizeof page), &back),
+                     WAL_DECODE_EMPTY);
     assert_int_equal(wal_segment_header_decode(bytes_of(page, 100), &back), WAL_DECODE_INVALID);
 }
 

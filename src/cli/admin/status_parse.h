@@ -1,5 +1,5 @@
-/* A cluster as its nodes tell it: SYNOD STATUS (cli/admin/status.h has the contract of that text), read
- * into plain structs for whoever prints it, waits for it, or draws a bar.
+/* A cluster as its nodes tell it: SYNOD STATUS (cli/admin/status.h has the contract of that text),
+ * read into plain structs for whoever prints it, waits for it, or draws a bar.
  *
  * One node's answer is all that overview_read needs. overview_ask goes further: it asks the leader
  * of each group as well, for only a group's leader knows how far the others are and what snapshots

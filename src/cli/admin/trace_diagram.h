@@ -1,5 +1,5 @@
-/* The reply of TRACE as a picture that a person can follow (cli/admin/diagram.h). The lines that it reads
- * are described in node/replica/trace.c and node/coordinator/txn_trace.c. */
+/* The reply of TRACE as a picture that a person can follow (cli/admin/diagram.h). The lines that it
+ * reads are described in node/replica/trace.c and node/coordinator/txn_trace.c. */
 #ifndef SYNOD_CLI_ADMIN_TRACE_DIAGRAM_H
 #define SYNOD_CLI_ADMIN_TRACE_DIAGRAM_H
 

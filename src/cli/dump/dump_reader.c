@@ -223,7 +223,8 @@ static enum dump_event take(struct dump_reader *d, struct reader *r)
         d->left.modules = reader_varint(r), d->left.meta = reader_varint(r);
         return DUMP_DONE;
     }
-    (void)snprintf(d->error, sizeof d->error, "%.*s", (int)reader_remaining(r), (const char *)r->at);
+    (void)snprintf(d->error, sizeof d->error, "%.*s", (int)reader_remaining(r),
+                   (const char *)r->at);
     for (char *c = d->error; *c; c++)
         if (*c < ' ' || *c > '~') *c = '?';
     return DUMP_FAILED;

@@ -108,7 +108,8 @@ static enum taken take_part(struct exporter *x, struct export_reader *r,
 /* [database, ...]. A node that does not know the question has database 0 alone. */
 static enum taken take_databases(struct export_reader *r, const struct client_reply *reply)
 {
-    bool old = reply->type == CLIENT_ERROR && bytes_starts_with(reply->text, "ERR unknown subcommand");
+    bool old =
+        reply->type == CLIENT_ERROR && bytes_starts_with(reply->text, "ERR unknown subcommand");
     uint64_t dbs = old;
     if (!old && reply->type != CLIENT_ARRAY) return TAKEN_NOT;
     for (size_t i = 0; !old && i < reply->count; i++) {

@@ -1,5 +1,6 @@
-/* The server's policy for bugs in commands (redis/command/contain.h): contains and logs failed assertions,
- * and plants faults for tests. The callbacks run on any thread that evaluates commands. */
+/* The server's policy for bugs in commands (redis/command/contain.h): contains and logs failed
+ * assertions, and plants faults for tests. The callbacks run on any thread that evaluates commands.
+ */
 #ifndef SYNOD_CLI_SERVER_BUGS_H
 #define SYNOD_CLI_SERVER_BUGS_H
 

@@ -1,4 +1,5 @@
-/* What `synod server` was asked to do: the command line of docs/concepts/guarantees.md and of `synod server
+/* What `synod server` was asked to do: the command line of docs/concepts/guarantees.md and of
+ * `synod server
  * --help`, parsed and checked.
  *
  * Addresses are HOST:PORT texts, ready for io_listen and io_connect. Defaults are filled in:

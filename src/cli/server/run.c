@@ -248,15 +248,16 @@ static bool server_open(struct server *s, const struct server_options *o, char *
     char path[4096];
 
     if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
-    s->host = host_new(&(struct host_options){.data_dir = o->data_dir,
-                                              .backend = backends[o->io],
-                                              /* a flush, the expiry prefetch, and clients' reads */
-                                              .pool_threads = 3,
-                                              /* two for reading outputs, and the store */
-                                              .batch_threads = job_slots() + NODE_JOB_EXTRA_SLOTS + 2,
-                                              .log = log_line,
-                                              .fault = o->fault},
-                       error, error_size);
+    s->host =
+        host_new(&(struct host_options){.data_dir = o->data_dir,
+                                        .backend = backends[o->io],
+                                        /* a flush, the expiry prefetch, and clients' reads */
+                                        .pool_threads = 3,
+                                        /* two for reading outputs, and the store */
+                                        .batch_threads = job_slots() + NODE_JOB_EXTRA_SLOTS + 2,
+                                        .log = log_line,
+                                        .fault = o->fault},
+                 error, error_size);
     if (!s->host) return false;
     if (!o->restored && !aside_past(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;

@@ -118,7 +118,8 @@ static bool tls_load(struct guard *g, char *const *changes, char *error, size_t 
     struct host_tls t = g->options->tls;
     const char *wrong = t.cert_file ? tls_change(&t, changes) : "this node was started without TLS";
     if (wrong) snprintf(error, error_size, "%s", wrong);
-    return !wrong && host_configure_tls(g->host, &t, &g->said.certificate_expiry_s, error, error_size);
+    return !wrong &&
+           host_configure_tls(g->host, &t, &g->said.certificate_expiry_s, error, error_size);
 }
 
 static const char *tls_get(void *ctx, size_t i)

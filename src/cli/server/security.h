@@ -1,5 +1,5 @@
-/* The server's files and duties that concern who is let in (docs/how-to/secure.md): secrets, users, the
- * audit, certificates, its own rights. */
+/* The server's files and duties that concern who is let in (docs/how-to/secure.md): secrets, users,
+ * the audit, certificates, its own rights. */
 #ifndef SYNOD_CLI_SERVER_SECURITY_H
 #define SYNOD_CLI_SERVER_SECURITY_H
 

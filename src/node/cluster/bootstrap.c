@@ -14,12 +14,14 @@ static int address_compare(const void *a, const void *b)
 }
 
 /* The founding list, sorted, so that each node numbers all alike. */
-static bool parse_initial_cluster(const char *list, struct identity *id, char *error, size_t error_size)
+static bool parse_initial_cluster(const char *list, struct identity *id, char *error,
+                                  size_t error_size)
 {
     const char *at = list;
     while (*at) {
         size_t size = strcspn(at, ",");
-        if (size == 0 || size >= sizeof id->address[0] || id->node_count == NODE_INITIAL_NODES_MAX) {
+        if (size == 0 || size >= sizeof id->address[0] ||
+            id->node_count == NODE_INITIAL_NODES_MAX) {
             snprintf(error, error_size,
                      "--found must be 1 to %d addresses HOST:PORT separated by commas, got '%s'",
                      NODE_INITIAL_NODES_MAX, list);
@@ -54,7 +56,9 @@ static bool identity_create_bootstrap(struct node *n, char *error, size_t error_
         snprintf(error, error_size, "--witness goes with --join: founding nodes hold data");
         return false;
     }
-    if (!parse_initial_cluster(c->initial_cluster ? c->initial_cluster : c->peer, id, error, error_size)) return false;
+    if (!parse_initial_cluster(c->initial_cluster ? c->initial_cluster : c->peer, id, error,
+                               error_size))
+        return false;
     for (int i = 1; i <= id->node_count; i++)
         if (strcmp(id->address[i], c->peer) == 0) id->node = (uint16_t)i;
     if (!id->node) {
@@ -111,7 +115,8 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
             "this data directory joined a cluster; leave --found out or use another directory");
         return false;
     }
-    if (c->initial_cluster && !parse_initial_cluster(c->initial_cluster, &given, error, error_size)) return false;
+    if (c->initial_cluster && !parse_initial_cluster(c->initial_cluster, &given, error, error_size))
+        return false;
     /* Once it is founded the map says where nodes are, and they do: they may have moved since. */
     if (c->initial_cluster && !id->bootstrapped && cluster_id(&given) != id->cluster) {
         snprintf(error, error_size,
@@ -149,7 +154,8 @@ static bool identity_matches_wal(struct node *n, enum identity_result *result, i
                  "another directory");
         return false;
     }
-    if (*result == IDENTITY_FOUND && !wal_files && n->identity.bootstrapped && n->identity.node_count != 1) {
+    if (*result == IDENTITY_FOUND && !wal_files && n->identity.bootstrapped &&
+        n->identity.node_count != 1) {
         snprintf(error, error_size,
                  "the log is missing in a data directory that took part in a cluster; bring it "
                  "back, or rebuild the node from its peers");

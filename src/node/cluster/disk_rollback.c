@@ -1,7 +1,7 @@
-/* Disks that go back in time, and other losses of memory (docs/internals/paxos.md, P20). Each node has on
- * disk the last life of every other that it speaks to, before it does; so it knows one that has
- * forgotten it, and refuses it. Who is refused takes part no more. Where its groups go on without
- * it, its data is set aside and an empty node joins in its place. */
+/* Disks that go back in time, and other losses of memory (docs/internals/paxos.md, P20). Each node
+ * has on disk the last life of every other that it speaks to, before it does; so it knows one that
+ * has forgotten it, and refuses it. Who is refused takes part no more. Where its groups go on
+ * without it, its data is set aside and an empty node joins in its place. */
 #include "node/cluster/cluster.h"
 #include "base/mem.h"
 #include "base/mutant.h"
@@ -17,7 +17,8 @@ bool rollback_detect(const struct node *n, const struct peer *p, const struct wi
 {
     if (!h->history.id[0]) return true;
     if (MUTANT(MUTANT_LOST_DISK_REJOIN)) return false;
-    enum identity_verdict w = identity_compare(n->identity.known[p->id], h->incarnation, h->history.id);
+    enum identity_verdict w =
+        identity_compare(n->identity.known[p->id], h->incarnation, h->history.id);
     return w == IDENTITY_ROLLED_BACK || (w == IDENTITY_LATER && h->wal_end < p->wal_synced);
 }
 
@@ -57,10 +58,11 @@ static void identity_write_done(void *ctx)
 static void identity_write_start(struct node *n)
 {
     struct identity_write *w = n->identity_write = mem_alloc(sizeof *w);
-    *w = (struct identity_write){.work = {.run = identity_write_run, .done = identity_write_done, .ctx = w},
-                         .node = n,
-                         .io = n->io,
-                         .identity = n->identity};
+    *w = (struct identity_write){
+        .work = {.run = identity_write_run, .done = identity_write_done, .ctx = w},
+        .node = n,
+        .io = n->io,
+        .identity = n->identity};
     n->identity.sequence++; /* as the copy's will be */
     n->identity_dirty = false;
     io_work(n->io, &w->work);
@@ -77,7 +79,8 @@ bool rollback_records_durable(const struct node *n)
     return !n->identity_write;
 }
 
-void rollback_record_peer(struct node *n, const struct peer *p, const struct wire_hello *h, uint64_t disk)
+void rollback_record_peer(struct node *n, const struct peer *p, const struct wire_hello *h,
+                          uint64_t disk)
 {
     struct identity *id = &n->identity;
     struct incarnation *known = &id->known[p->id];
@@ -117,8 +120,8 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p)
     wire_put_text(io_conn_out(c), WIRE_REFUSE, text);
     peer_warn(p,
               replaceable ? "refused: its disk went back in time; it is to join anew"
-                     : "refused: its disk went back in time, and groups that it is in have no "
-                       "leader now: bring their other nodes back",
+                          : "refused: its disk went back in time, and groups that it is in have no "
+                            "leader now: bring their other nodes back",
               c->peer);
 }
 
@@ -153,11 +156,12 @@ static void stop_rolled_back(struct node *n, struct peer *p, const char *text, b
     if (error)
         node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
     else
-        node_restart(n,
-                   replaceable
-                       ? "node %u says: %s. The data is set aside; an empty node joins in its place"
-                       : "node %u says: %s. This node starts again, and waits for its groups",
-                   p->id, text);
+        node_restart(
+            n,
+            replaceable
+                ? "node %u says: %s. The data is set aside; an empty node joins in its place"
+                : "node %u says: %s. This node starts again, and waits for its groups",
+            p->id, text);
 }
 
 /* An earlier start with --found left an identity that the cluster refuses, and this start has
@@ -174,9 +178,9 @@ static void restart_to_join(struct node *n)
         node_fatal(n, "cannot save the identity file: %s; the node stops", strerror(-error));
     else
         node_restart(n,
-                   "the cluster refuses this data directory as node %u, and it holds no data; it "
-                   "is set aside, and this node restarts to join through %s",
-                   id->node, id->join);
+                     "the cluster refuses this data directory as node %u, and it holds no data; it "
+                     "is set aside, and this node restarts to join through %s",
+                     id->node, id->join);
 }
 
 bool rollback_on_rejected(struct node *n, struct peer *p, const char *text)

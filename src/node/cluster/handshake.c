@@ -4,7 +4,7 @@
 #include "base/mem.h"
 
 #define PENDING_CONNS_MAX 256 /* then the one who came first goes: a node needs two round trips */
-#define WARN_EVERY   (10000 * MS)
+#define WARN_EVERY        (10000 * MS)
 
 struct pending_conn {
     struct list link; /* node->door.visitors */
@@ -14,7 +14,8 @@ struct pending_conn {
 
 void handshake_begin_auth(struct node *n, struct io_conn *c, struct peer_auth *auth, bool outgoing)
 {
-    uint64_t nonce_seed[4] = {n->identity.disk, n->identity.history.id[0], n->now, ++n->handshake.challenges};
+    uint64_t nonce_seed[4] = {n->identity.disk, n->identity.history.id[0], n->now,
+                              ++n->handshake.challenges};
     peer_auth_begin(auth, n->config.secret, outgoing, nonce_seed, io_conn_out(c));
     if (!outgoing) auth->other_secret = n->config.other_secret;
 }
@@ -22,7 +23,8 @@ void handshake_begin_auth(struct node *n, struct io_conn *c, struct peer_auth *a
 static struct pending_conn *pending_conn_of(const struct node *n, const struct io_conn *c)
 {
     for (struct list *l = n->handshake.pending.prev; l != &n->handshake.pending; l = l->prev)
-        if (LIST_OF(l, struct pending_conn, link)->conn == c) return LIST_OF(l, struct pending_conn, link);
+        if (LIST_OF(l, struct pending_conn, link)->conn == c)
+            return LIST_OF(l, struct pending_conn, link);
     return NULL;
 }
 
@@ -68,7 +70,8 @@ bool handshake_may_warn(struct node *n)
 void handshake_reject(struct node *n, struct io_conn *c)
 {
     wire_put_text(io_conn_out(c), WIRE_REFUSE, "ERR " TEXT_SECRET_MISMATCH);
-    if (handshake_may_warn(n)) node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET_MISMATCH, c->peer);
+    if (handshake_may_warn(n))
+        node_log(n, LOG_LEVEL_WARN, "refused %s: " TEXT_SECRET_MISMATCH, c->peer);
 }
 
 void handshake_free(struct node *n)

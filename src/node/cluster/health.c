@@ -17,20 +17,20 @@
 
 #include <stdlib.h>
 
-#define REBALANCE_EVERY    (250 * MS) /* at most so many leaderships are given back in that time */
-#define REBALANCE_GROUPS_MAX  8
-#define REBALANCE_DELAY (1000 * MS) /* after a node came up, or a leadership began */
-#define MEASURE_EVERY      (1000 * MS)
-#define SLOW_FACTOR      10           /* as slow as the median of the others */
-#define SLOW_WRITE_US_MIN      4000         /* and no faster than this */
-#define SLOW_AFTER      (4000 * MS)  /* of slowness */
-#define SLOW_CLEARS_AFTER      (60000 * MS) /* of being well */
-#define PARTITIONED_AFTER       (1500 * MS)  /* of a death some hear a second later than others */
-#define PARTITIONED_CLEARS_AFTER     (3000 * MS)
-#define FULL_AFTER      (500 * MS)
-#define FULL_CLEARS_AFTER      (10000 * MS)
-#define CLOCK_AFTER     (5000 * MS)
-#define CHECK_EVERY      (100 * MS)
+#define REBALANCE_EVERY          (250 * MS) /* at most so many leaderships are given back in that time */
+#define REBALANCE_GROUPS_MAX     8
+#define REBALANCE_DELAY          (1000 * MS) /* after a node came up, or a leadership began */
+#define MEASURE_EVERY            (1000 * MS)
+#define SLOW_FACTOR              10           /* as slow as the median of the others */
+#define SLOW_WRITE_US_MIN        4000         /* and no faster than this */
+#define SLOW_AFTER               (4000 * MS)  /* of slowness */
+#define SLOW_CLEARS_AFTER        (60000 * MS) /* of being well */
+#define PARTITIONED_AFTER        (1500 * MS)  /* of a death some hear a second later than others */
+#define PARTITIONED_CLEARS_AFTER (3000 * MS)
+#define FULL_AFTER               (500 * MS)
+#define FULL_CLEARS_AFTER        (10000 * MS)
+#define CLOCK_AFTER              (5000 * MS)
+#define CHECK_EVERY              (100 * MS)
 
 /* How long a write of the log took, on average, since the last look; one under way counts as it is.
  */
@@ -61,7 +61,8 @@ static uint64_t median_of_others(const struct node *n)
 }
 
 /* True: it begins, or is over. */
-static bool condition_update(struct health_condition *a, bool bad, uint64_t now, uint64_t raise_after, uint64_t clear_after)
+static bool condition_update(struct health_condition *a, bool bad, uint64_t now,
+                             uint64_t raise_after, uint64_t clear_after)
 {
     if (bad != a->failing) a->since = now;
     a->failing = bad;
@@ -97,7 +98,9 @@ static void check_connectivity(struct node *n)
         h->reachable_nodes++;
         if (n->peers[i]->report.reachable_nodes > most) most = n->peers[i]->report.reachable_nodes;
     }
-    if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now, PARTITIONED_AFTER, PARTITIONED_CLEARS_AFTER)) return;
+    if (!condition_update(&h->partitioned, h->reachable_nodes < most, n->now, PARTITIONED_AFTER,
+                          PARTITIONED_CLEARS_AFTER))
+        return;
     n->state_at = 0; /* the others are told at once */
     if (h->partitioned.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
@@ -112,10 +115,12 @@ static void check_connectivity(struct node *n)
 static void check_disk_space(struct node *n)
 {
     struct health *h = &n->health;
-    if (!condition_update(&h->disk_full, n->wal_full, n->now, FULL_AFTER, FULL_CLEARS_AFTER)) return;
+    if (!condition_update(&h->disk_full, n->wal_full, n->now, FULL_AFTER, FULL_CLEARS_AFTER))
+        return;
     node_log(n, h->disk_full.unhealthy ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
-             h->disk_full.unhealthy ? "the disk is full: leaderships are given away to nodes with room"
-                            : "there has been room on the disk: leaderships may come back");
+             h->disk_full.unhealthy
+                 ? "the disk is full: leaderships are given away to nodes with room"
+                 : "there has been room on the disk: leaderships may come back");
 }
 
 /* It leads all the same: the others' clocks hold it (clock.h). */
@@ -123,7 +128,8 @@ static void check_clock(struct node *n)
 {
     struct health *h = &n->health;
     int64_t offset_ms = clock_correction_ms(&n->clock);
-    if (!condition_update(&h->clock_skewed, offset_ms != 0, n->now, CLOCK_AFTER, CLOCK_AFTER)) return;
+    if (!condition_update(&h->clock_skewed, offset_ms != 0, n->now, CLOCK_AFTER, CLOCK_AFTER))
+        return;
     if (h->clock_skewed.unhealthy)
         node_log(n, LOG_LEVEL_WARN,
                  "this machine's clock is %lld s %s what most other nodes say: it is not gone by; "

@@ -6,10 +6,10 @@
 
 #include <stdio.h>
 
-#define JOIN_RETRY  (500 * MS)
-#define JOIN_TIMEOUT   (15000 * MS)
+#define JOIN_RETRY           (500 * MS)
+#define JOIN_TIMEOUT         (15000 * MS)
 #define JOIN_REPLY_BYTES_MAX (64u << 20)
-#define JOIN_INUSE_RETRY_FOR                                                                                 \
+#define JOIN_INUSE_RETRY_FOR                                                                       \
     (20000 * MS) /* the others need some seconds to see that the node at its address died */
 
 /* ---- the newcomer ---- */
@@ -95,14 +95,15 @@ static void send_join_if_authenticated(struct joining *j)
 {
     struct node *n = j->node;
     if (j->auth.state != PEER_AUTH_DONE) return;
-    wire_put_join(io_conn_out(j->conn), &(struct wire_join){.disk = n->identity.disk,
-                                                            .capacity = n->config.capacity,
-                                                            .witness = n->identity.witness,
-                                                            .cluster_version = node_cluster_version_max(n),
-                                                            .peer = bytes_str(n->peer_address),
-                                                            .client = bytes_str(n->listen),
-                                                            .http = bytes_str(n->http),
-                                                            .zone = bytes_str(n->zone)});
+    wire_put_join(io_conn_out(j->conn),
+                  &(struct wire_join){.disk = n->identity.disk,
+                                      .capacity = n->config.capacity,
+                                      .witness = n->identity.witness,
+                                      .cluster_version = node_cluster_version_max(n),
+                                      .peer = bytes_str(n->peer_address),
+                                      .client = bytes_str(n->listen),
+                                      .http = bytes_str(n->http),
+                                      .zone = bytes_str(n->zone)});
 }
 
 static size_t joining_data(void *ctx, struct io_conn *c, struct bytes in)
@@ -231,7 +232,8 @@ static void on_join_result(void *ctx, struct parsed_reply result)
             "has no reachable leader; bring a majority of its nodes back, or use `synod group "
             "recover` if their disks are lost");
     } else if (a->conn) {
-        snprintf(text, sizeof text, "%.*s", (int)result.bytes.size, (const char *)result.bytes.data);
+        snprintf(text, sizeof text, "%.*s", (int)result.bytes.size,
+                 (const char *)result.bytes.data);
         wire_put_text(io_conn_out(a->conn), WIRE_REFUSE, text);
     }
     list_remove(&a->link);

@@ -12,11 +12,11 @@
 
 #include <stdio.h>
 
-#define RING_FILE    "ring"
-#define RING_NEWFILE "newring"
-#define RING_MAGIC   0x676e6972646f6e79u /* "ynodring" */
-#define RING_HEAD    24                  /* magic:8, size:8 and checksum:8 of the rows */
-#define REGISTER_EVERY   (500 * MS)
+#define RING_FILE      "ring"
+#define RING_NEWFILE   "newring"
+#define RING_MAGIC     0x676e6972646f6e79u /* "ynodring" */
+#define RING_HEAD      24                  /* magic:8, size:8 and checksum:8 of the rows */
+#define REGISTER_EVERY (500 * MS)
 
 /* ---- rows ---- */
 
@@ -275,7 +275,8 @@ bool ring_load(struct node *n, char *error, size_t error_size)
 
 /* ---- asking the keeper ---- */
 
-void ring_send_command(struct node *n, const struct bytes *arg, uint32_t count, router_done_fn *done, void *ctx)
+void ring_send_command(struct node *n, const struct bytes *arg, uint32_t count,
+                       router_done_fn *done, void *ctx)
 {
     ASSERT(n->group_count > 0);
     router_send_args(n, 0, "synod|map", arg, count, done, ctx);
@@ -351,7 +352,8 @@ void ring_tick(struct node *n)
         !n->group_count)
         return;
     if (n->ring.epoch == 0)
-        n->ring_request_pending = n->group[0]->leading && n->identity.node_count && propose_first_map(n);
+        n->ring_request_pending =
+            n->group[0]->leading && n->identity.node_count && propose_first_map(n);
     else if (!own_row_is_current(n, &n->ring_node[n->identity.node]))
         n->ring_request_pending = true, register_self(n);
 }

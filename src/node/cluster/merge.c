@@ -132,7 +132,8 @@ static void reconcile_merge(struct group *g)
     if (!right || !right->row.sealed || g->reshape_position ||
         !ring_same_nodes(&g->config, &right->row.config))
         return;
-    if (flushed_by_all(g, g->shard->wiped, false) && has_sealed_replica(g, right->id, right->row.sealed))
+    if (flushed_by_all(g, g->shard->wiped, false) &&
+        has_sealed_replica(g, right->id, right->row.sealed))
         reconcile_propose_exclusive(g, run_merge);
 }
 

@@ -9,14 +9,14 @@
 
 #include <stdio.h>
 
-#define TICK_EVERY  (100 * MS)
-#define PLAN_EVERY  (100 * MS) /* while there is something to do */
-#define PLAN_IDLE   (2000 * MS)
-#define PLAN_TIME_DIVISOR  50          /* planning takes no more than one part in so many of the time */
-#define DOWN_AFTER  (3000 * MS) /* silent for so long is DOWN */
-#define MOVES_PER_NODE_MAX    2           /* moves that one node sends or takes at once */
-#define TOLERANCE   50          /* per mille, of a node's fair share */
-#define COMMAND_ARGS_MAX (3 + PAXOS_MEMBERS_MAX)
+#define TICK_EVERY         (100 * MS)
+#define PLAN_EVERY         (100 * MS) /* while there is something to do */
+#define PLAN_IDLE          (2000 * MS)
+#define PLAN_TIME_DIVISOR  50 /* planning takes no more than one part in so many of the time */
+#define DOWN_AFTER         (3000 * MS) /* silent for so long is DOWN */
+#define MOVES_PER_NODE_MAX 2           /* moves that one node sends or takes at once */
+#define TOLERANCE          50          /* per mille, of a node's fair share */
+#define COMMAND_ARGS_MAX   (3 + PAXOS_MEMBERS_MAX)
 
 struct group_report { /* as its leader last said */
     uint64_t keys, load;
@@ -27,7 +27,7 @@ struct placement_driver {
     struct node *node;
     bool leading, command_pending;
     uint64_t plan_at, plan_soonest, plan_epoch; /* the map's, when the last plan was made */
-    uint64_t seen_at[RING_NODES_MAX + 1];      /* when it was last known to live */
+    uint64_t seen_at[RING_NODES_MAX + 1];       /* when it was last known to live */
     struct group_report *reports;
     uint32_t report_count;
 };
@@ -75,12 +75,16 @@ static struct group_report current_report(struct node *n, uint32_t group)
 
 uint64_t placement_driver_group_keys(const struct node *n, uint32_t group)
 {
-    return n->placement_driver && group < n->placement_driver->report_count ? n->placement_driver->reports[group].keys : 0;
+    return n->placement_driver && group < n->placement_driver->report_count
+               ? n->placement_driver->reports[group].keys
+               : 0;
 }
 
 uint64_t placement_driver_group_load(const struct node *n, uint32_t group)
 {
-    return n->placement_driver && group < n->placement_driver->report_count ? n->placement_driver->reports[group].load : 0;
+    return n->placement_driver && group < n->placement_driver->report_count
+               ? n->placement_driver->reports[group].load
+               : 0;
 }
 
 /* ---- asking, one thing at a time ---- */
@@ -90,10 +94,12 @@ static void on_command_reply(void *ctx, struct parsed_reply result)
     struct placement_driver *d = ctx;
     d->command_pending = false;
     if (result.status != REPLY_STATUS_OK)
-        trace_line("driver: refused: %.*s", (int)result.bytes.size, (const char *)result.bytes.data);
+        trace_line("driver: refused: %.*s", (int)result.bytes.size,
+                   (const char *)result.bytes.data);
 }
 
-static void send_command(struct placement_driver *d, const char *subcommand, const uint64_t *number, uint32_t count)
+static void send_command(struct placement_driver *d, const char *subcommand, const uint64_t *number,
+                         uint32_t count)
 {
     char text[COMMAND_ARGS_MAX][24];
     struct bytes arg[COMMAND_ARGS_MAX] = {bytes_str(subcommand)};
@@ -260,7 +266,8 @@ static const struct placement_group *planned_group(const struct plan *p, uint32_
 }
 
 /* A move as the list of nodes that are to hold the group's voters after it. */
-static void request_move(struct placement_driver *d, const struct plan *p, const struct placement_move *m)
+static void request_move(struct placement_driver *d, const struct plan *p,
+                         const struct placement_move *m)
 {
     uint64_t number[1 + PAXOS_MEMBERS_MAX] = {m->group};
     uint32_t count = 1;
@@ -372,7 +379,8 @@ static bool request_merge(struct placement_driver *d)
 
 /* Nobody is dropped for whom there is no other, though it is gone: what is left would need all of
  * itself, and the one that is gone may come back with its disk. */
-static bool may_move(const struct placement_driver *d, const struct plan *p, const struct placement_move *m)
+static bool may_move(const struct placement_driver *d, const struct plan *p,
+                     const struct placement_move *m)
 {
     const struct placement_group *g = planned_group(p, m->group);
     if (m->add) return ring_can_add_replica(&d->node->group[m->group]->row.config);
@@ -386,9 +394,9 @@ static bool next_move(struct placement_driver *d, struct plan *p, struct placeme
 {
     struct placement_move move[MOVE_CANDIDATES_MAX];
     if (p->running_count >= d->node->ring.moves_max) return false;
-    size_t count =
-        placement_first_moves(&p->in, p->target, p->running, p->running_count,
-                              (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX}, p->scratch, move);
+    size_t count = placement_first_moves(
+        &p->in, p->target, p->running, p->running_count,
+        (struct placement_limits){MOVE_CANDIDATES_MAX, MOVES_PER_NODE_MAX}, p->scratch, move);
     for (size_t i = 0; i < count; i++) {
         if (!may_move(d, p, &move[i])) continue;
         *out = move[i];
@@ -413,7 +421,8 @@ static void rebalance_groups(struct placement_driver *d)
 
 static bool raise_cluster_version(struct placement_driver *d)
 {
-    uint64_t version = node_cluster_version_common(d->node, !MUTANT(MUTANT_CLUSTER_VERSION_RAISED_EARLY));
+    uint64_t version =
+        node_cluster_version_common(d->node, !MUTANT(MUTANT_CLUSTER_VERSION_RAISED_EARLY));
     if (version > d->node->ring.cluster_version) send_command(d, "LEVEL", &version, 1);
     return d->command_pending;
 }

@@ -11,10 +11,10 @@
 #include <stdio.h>
 
 #define ACTIVE_EVERY    (50 * MS)
-#define IDLE_EVERY (4000 * MS) /* though nothing has happened */
-#define LEARNER_LAG_MAX     64          /* positions that a learner may lack to become a voter */
-#define DRAIN_MAX     (2000 * MS) /* writes never wait longer than that for a step of ours */
-#define EXCLUSIVE_MEMTABLE_BYTES_MAX                                                                               \
+#define IDLE_EVERY      (4000 * MS) /* though nothing has happened */
+#define LEARNER_LAG_MAX 64          /* positions that a learner may lack to become a voter */
+#define DRAIN_MAX       (2000 * MS) /* writes never wait longer than that for a step of ours */
+#define EXCLUSIVE_MEMTABLE_BYTES_MAX                                                               \
     (256u << 10) /* bytes in memory above which a split waits for a flush first                    \
                   */
 
@@ -28,7 +28,7 @@ void reconcile_on_reply(void *ctx, struct parsed_reply result)
 }
 
 void reconcile_send(struct group *g, const char *subcommand, const uint64_t *number, uint32_t count,
-                   router_done_fn *done)
+                    router_done_fn *done)
 {
     char text[2][24];
     struct bytes arg[3] = {bytes_str(subcommand)};
@@ -57,7 +57,8 @@ static void report_config(struct group *g)
     r.group.config_position = g->config_id.position;
     ring_row_encode(&r, &row);
     g->meta_request_pending = true;
-    ring_send_command(g->node, (struct bytes[]){BYTES("REPORT"), buf_bytes(&row)}, 2, reconcile_on_reply, g);
+    ring_send_command(g->node, (struct bytes[]){BYTES("REPORT"), buf_bytes(&row)}, 2,
+                      reconcile_on_reply, g);
     buf_deinit(&row);
 }
 
@@ -228,7 +229,8 @@ void reconcile_propose_exclusive(struct group *g, void (*run)(void *ctx, struct 
     if (g->desired_config.size || g->reshape_position) return;
     if (!g->draining) {
         if (layers_flushing(s->layers)) return;
-        if (layers_memtable_bytes(s->layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX && group_flush(g)) return;
+        if (layers_memtable_bytes(s->layers) > EXCLUSIVE_MEMTABLE_BYTES_MAX && group_flush(g))
+            return;
         g->draining = true;
         g->drain_since = n->now;
     }
@@ -249,7 +251,8 @@ static void run_split(void *ctx, struct view *v)
     view_split(v, g->row.split_id, g->row.split_at);
 }
 
-/* Who is prepared, or decided, is so in one group of this name (docs/internals/two-phase-commit.md). */
+/* Who is prepared, or decided, is so in one group of this name
+ * (docs/internals/two-phase-commit.md). */
 static void reconcile_split(struct group *g)
 {
     if (g->reshape_position || txn_drain_for_reshape(g)) reconcile_propose_exclusive(g, run_split);
@@ -272,7 +275,8 @@ static void send_missing_creates(struct group *g)
 {
     for (int i = 0; i < g->config.count; i++) {
         struct group_peer *gp = group_peer(g, g->config.member[i].node);
-        if (gp && gp->reported_at && gp->replica != g->config.member[i].replica) replica_send_create(g, gp);
+        if (gp && gp->reported_at && gp->replica != g->config.member[i].replica)
+            replica_send_create(g, gp);
         if (gp && !gp->reported_at) replica_send_create(g, gp);
     }
 }
@@ -297,8 +301,8 @@ static void follower_tick(struct group *g)
 /* From what the map has, or wants. */
 static bool differs_from_map(const struct group *g)
 {
-    return ring_group_is_changing(&g->row) || g->shard->sealed || g->draining || !paxos_leader(g->px) ||
-           g->config_id.position != g->row.config_position;
+    return ring_group_is_changing(&g->row) || g->shard->sealed || g->draining ||
+           !paxos_leader(g->px) || g->config_id.position != g->row.config_position;
 }
 
 void reconcile(struct group *g)
@@ -315,8 +319,8 @@ void reconcile(struct group *g)
     bool reached = g->row.target_count && ring_group_target_reached(&g->row, &g->config);
     if (!g->meta_request_pending && split_child_exists(g))
         reconcile_send(g, "BORN", (uint64_t[]){g->id, g->slot_hi}, 2, reconcile_on_reply);
-    else if (!g->meta_request_pending && (g->row.config_position < g->config_id.position || reached) &&
-             may_report(g))
+    else if (!g->meta_request_pending &&
+             (g->row.config_position < g->config_id.position || reached) && may_report(g))
         report_config(g);
     if (g->shard->sealed)
         merge_reconcile(g);

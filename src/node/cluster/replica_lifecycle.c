@@ -60,14 +60,15 @@ static bool create_initial_replicas(struct node *n, char *error, size_t error_si
         int at = paxos_config_member(&row->config, n->identity.node);
         if (row->state != RING_GROUP_SERVING || at < 0) continue;
         paxos_config_encode(&row->config, &config[count]);
-        b[count] = (struct shard_record_update){.record = {.group = i,
-                                                   .state = SHARD_LIVE,
-                                                   .replica = row->config.member[at].replica,
-                                                   .slot_lo = row->slot_lo,
-                                                   .slot_hi = row->slot_hi,
-                                                   .applied = n->config.age.counters,
-                                                   .checksum = {STATE_CHECKSUM_BOOTSTRAP, 0},
-                                                   .config = buf_bytes(&config[count])}};
+        b[count] =
+            (struct shard_record_update){.record = {.group = i,
+                                                    .state = SHARD_LIVE,
+                                                    .replica = row->config.member[at].replica,
+                                                    .slot_lo = row->slot_lo,
+                                                    .slot_hi = row->slot_hi,
+                                                    .applied = n->config.age.counters,
+                                                    .checksum = {STATE_CHECKSUM_BOOTSTRAP, 0},
+                                                    .config = buf_bytes(&config[count])}};
         count++;
     }
     int failed = count ? shard_write_records_now(n->config.engine, b, count) : 0;
@@ -109,7 +110,8 @@ bool replicas_open(struct node *n, char *error, size_t error_size)
             "let this node join anew with an empty directory");
         return false;
     }
-    return create_initial_replicas(n, error, error_size) && open_all(n, &records, error, error_size);
+    return create_initial_replicas(n, error, error_size) &&
+           open_all(n, &records, error, error_size);
 }
 
 /* ---- birth ---- */
@@ -160,7 +162,8 @@ static bool range_is_taken(struct node *n, const struct wire_create *w)
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
         bool here = g->px || g->dropping || g->lifecycle_pending;
-        if (g->shard && shard_has_unflushed_child(g->shard)) return true; /* in the store the slots are one's */
+        if (g->shard && shard_has_unflushed_child(g->shard))
+            return true; /* in the store the slots are one's */
         if (here && i != w->group && g->slot_lo < w->slot_hi && w->slot_lo < g->slot_hi)
             return true;
     }
@@ -183,7 +186,8 @@ void replica_on_create(struct peer *p, struct bytes payload)
     }
     struct group *g = group_get_or_create(n, w.group);
     bool tombstoned = w.replica <= g->tombstone && !MUTANT(MUTANT_TOMBSTONE_IGNORED);
-    if (!n->active || g->lifecycle_pending || g->dropping || tombstoned || w.replica <= g->replica) return;
+    if (!n->active || g->lifecycle_pending || g->dropping || tombstoned || w.replica <= g->replica)
+        return;
     if (g->px) { /* an earlier replica, which the new one replaces */
         replica_drop(g);
         return;
@@ -192,21 +196,21 @@ void replica_on_create(struct peer *p, struct bytes payload)
     struct replica_creation *b = mem_zalloc(sizeof *b);
     b->group = g;
     buf_append_bytes(&b->config, w.config);
-    b->record =
-        (struct shard_record){.group = w.group,
-                              .state = MUTANT(MUTANT_NEW_REPLICA_SKIPS_SNAPSHOT) ? SHARD_LIVE : SHARD_INSTALLING,
-                              .replica = w.replica,
-                              .slot_lo = w.slot_lo,
-                              .slot_hi = w.slot_hi,
-                              .config_id = w.config_id,
-                              .config = buf_bytes(&b->config)};
+    b->record = (struct shard_record){
+        .group = w.group,
+        .state = MUTANT(MUTANT_NEW_REPLICA_SKIPS_SNAPSHOT) ? SHARD_LIVE : SHARD_INSTALLING,
+        .replica = w.replica,
+        .slot_lo = w.slot_lo,
+        .slot_hi = w.slot_hi,
+        .config_id = w.config_id,
+        .config = buf_bytes(&b->config)};
     g->lifecycle_pending = true;
     g->slot_lo = w.slot_lo;
     g->slot_hi = w.slot_hi;
     g->creation = b;
-    g->writing = shard_write_records(n->io, n->config.engine,
-                                     &(struct shard_record_update){.record = b->record, .wipe_data = true},
-                                     1, on_created, b);
+    g->writing = shard_write_records(
+        n->io, n->config.engine,
+        &(struct shard_record_update){.record = b->record, .wipe_data = true}, 1, on_created, b);
 }
 
 void replica_send_create(struct group *g, struct group_peer *gp)
@@ -247,8 +251,7 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     node_begin_event(n);
     struct group *g = group_get_or_create(n, child->group);
     if (g->px || g->lifecycle_pending || child->replica <= g->tombstone) return;
-    if (!has_replica(child->config,
-                     child->replica)) { /* its parent's is older than the split */
+    if (!has_replica(child->config, child->replica)) { /* its parent's is older than the split */
         g->replica = child->replica;
         g->slot_lo = child->slot_lo;
         g->slot_hi = child->slot_hi;
@@ -328,7 +331,8 @@ static void remove_merged(struct group *g)
 {
     shard_free(g->shard);
     g->shard = NULL;
-    if (g->merged_into->shard->flushed >= g->merged_at || MUTANT(MUTANT_MERGED_DROPPED_EARLY)) finish_removal(g);
+    if (g->merged_into->shard->flushed >= g->merged_at || MUTANT(MUTANT_MERGED_DROPPED_EARLY))
+        finish_removal(g);
 }
 
 static bool is_flushing(const struct group *g)
@@ -340,8 +344,10 @@ static void remove_replica(struct group *g)
 {
     struct node *n = g->node;
     const struct group *merged_into = g->merged_into;
-    bool used = is_flushing(g) || g->learns || g->installing || (merged_into && is_flushing(merged_into));
-    if (used || g->lifecycle_pending || n->now < g->flush_retry_at || group_has_unflushed_merge(g)) return;
+    bool used =
+        is_flushing(g) || g->learns || g->installing || (merged_into && is_flushing(merged_into));
+    if (used || g->lifecycle_pending || n->now < g->flush_retry_at || group_has_unflushed_merge(g))
+        return;
     if (merged_into && !merged_into->dropping) {
         remove_merged(g);
         return;
@@ -356,8 +362,9 @@ static void remove_replica(struct group *g)
                              .replica = g->replica,
                              .slot_lo = g->slot_lo,
                              .slot_hi = g->slot_hi};
-    g->writing = shard_write_records(
-        n->io, n->config.engine, &(struct shard_record_update){.record = r, .wipe_data = true}, 1, on_tombstone_written, g);
+    g->writing = shard_write_records(n->io, n->config.engine,
+                                     &(struct shard_record_update){.record = r, .wipe_data = true},
+                                     1, on_tombstone_written, g);
 }
 
 /* Its left neighbour here has yet to take it over. */

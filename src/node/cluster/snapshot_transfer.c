@@ -16,14 +16,14 @@
 
 #include <errno.h>
 
-#define WINDOW      4           /* chunks under way to one target */
-#define QUEUE_BYTES (16u << 20) /* that wait at the target, before it asks for no more */
+#define WINDOW        4           /* chunks under way to one target */
+#define QUEUE_BYTES   (16u << 20) /* that wait at the target, before it asks for no more */
 #define TRANSFERS_MAX 2           /* snapshots that a node sends at once, and takes at once */
-#define BEGIN_EVERY (500 * MS)  /* an announcement without an answer is repeated */
-#define PROGRESS_TIMEOUT                                                                               \
+#define BEGIN_EVERY   (500 * MS)  /* an announcement without an answer is repeated */
+#define PROGRESS_TIMEOUT                                                                           \
     (30000 * MS) /* without any, a snapshot is given up: its log entries are held back */
 #define RETRY_AFTER (1000 * MS)
-#define REQUEST_AGAIN_AFTER                                                                               \
+#define REQUEST_AGAIN_AFTER                                                                        \
     (2000 * MS) /* the target asks again: whoever leads now may know nothing of it */
 
 /* ---- the source ---- */
@@ -139,7 +139,8 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
 static void pump(struct sending *s)
 {
     struct node *n = s->group->node;
-    if (!s->begin_acked || s->reading || s->sent >= s->acked + WINDOW || n->now < s->next_at) return;
+    if (!s->begin_acked || s->reading || s->sent >= s->acked + WINDOW || n->now < s->next_at)
+        return;
     if (snapshot_out_ended(s->out)) return;
     s->reading = true;
     snapshot_out_next(s->out, chunk_read, s);
@@ -156,10 +157,12 @@ static void send_start(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
     uint16_t replica = group_replica_on(g, gp->node);
-    if (n->sending_count >= TRANSFERS_MAX || gp->replica != replica || n->now < gp->snapshot_retry_at ||
-        !peer_out(n, gp->node))
+    if (n->sending_count >= TRANSFERS_MAX || gp->replica != replica ||
+        n->now < gp->snapshot_retry_at || !peer_out(n, gp->node))
         return;
-    uint64_t least = gp->suspect && gp->snapshot_position_min > gp->chosen ? gp->snapshot_position_min : gp->chosen;
+    uint64_t least = gp->suspect && gp->snapshot_position_min > gp->chosen
+                         ? gp->snapshot_position_min
+                         : gp->chosen;
     /* A sealed group's state is what it was, and is not flushed again (shard_flush). */
     if (g->shard->sealed && least > g->shard->sealed) least = g->shard->sealed;
     if (g->shard->flushed < least) { /* of no use to one that had more before it lost it */
@@ -216,7 +219,8 @@ void transfer_on_ack(struct peer *p, struct bytes payload)
     struct sending *s = gp->sending;
     if (!w.id) { /* it asks for one: it has nothing that the log could add to */
         if (!s) group_peer_needs_snapshot(g, gp);
-        if (s && s->begin_acked && !s->reading) send_begin(s); /* what it said was lost (seed 90133) */
+        if (s && s->begin_acked && !s->reading)
+            send_begin(s); /* what it said was lost (seed 90133) */
         return;
     }
     if (!s || s->id != w.id || w.sequence > s->sent) return;
@@ -263,7 +267,7 @@ struct installing {
 };
 
 static void send_ack(struct group *g, uint16_t to, uint64_t id, uint64_t sequence, uint8_t status,
-                    struct bytes after)
+                     struct bytes after)
 {
     struct buf *out = peer_out(g->node, to);
     if (!out) return;
@@ -354,7 +358,7 @@ static void send_progress(struct installing *i)
 {
     bool has_space = i->queued_bytes < QUEUE_BYTES;
     send_ack(i->group, i->from, i->id, i->sequence + (has_space ? i->queued + i->busy : 0),
-            WIRE_SNAP_CONTINUE, (struct bytes){0});
+             WIRE_SNAP_CONTINUE, (struct bytes){0});
 }
 
 static void install_next(struct installing *i);

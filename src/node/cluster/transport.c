@@ -8,12 +8,12 @@
 
 #include <stdio.h>
 
-#define HELLO_MAX     4096 /* bytes that a connection may make us keep before it said who it is */
-#define BACKOFF_FIRST (20 * MS)
-#define BACKOFF_MAX   (500 * MS)
-#define PEER_TIMEOUT  (1600 * MS)
-#define STATE_FULL_EVERY    8
-#define PREFIX_REMOVED       "REMOVED " /* begins a refusal that is for good */
+#define HELLO_MAX        4096 /* bytes that a connection may make us keep before it said who it is */
+#define BACKOFF_FIRST    (20 * MS)
+#define BACKOFF_MAX      (500 * MS)
+#define PEER_TIMEOUT     (1600 * MS)
+#define STATE_FULL_EVERY 8
+#define PREFIX_REMOVED   "REMOVED " /* begins a refusal that is for good */
 
 /* The disk that node `id` is known by; 0: none yet. */
 static uint64_t disk_of(const struct node *n, uint16_t id)
@@ -48,19 +48,20 @@ static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
 {
     struct incarnation_history lives = n->identity.history;
     if (n->identity.rolled_back) lives = (struct incarnation_history){0};
-    wire_put_hello(io_conn_out(c), &(struct wire_hello){.cluster = n->identity.cluster,
-                                                        .node = n->identity.node,
-                                                        .disk = n->identity.disk,
-                                                        .history = lives,
-                                                        .wal_end = n->wal_end_at_open,
-                                                        .cluster_version = node_cluster_version_max(n),
-                                                        .incarnation = n->identity.incarnation,
-                                                        .receiver_disk = disk_of(n, to),
-                                                        .wall_ms = clock_local(&n->clock, boot_ms(n)),
-                                                        .peer = bytes_str(n->peer_address),
-                                                        .client = bytes_str(n->listen),
-                                                        .http = bytes_str(n->http),
-                                                        .zone = bytes_str(n->zone)});
+    wire_put_hello(io_conn_out(c),
+                   &(struct wire_hello){.cluster = n->identity.cluster,
+                                        .node = n->identity.node,
+                                        .disk = n->identity.disk,
+                                        .history = lives,
+                                        .wal_end = n->wal_end_at_open,
+                                        .cluster_version = node_cluster_version_max(n),
+                                        .incarnation = n->identity.incarnation,
+                                        .receiver_disk = disk_of(n, to),
+                                        .wall_ms = clock_local(&n->clock, boot_ms(n)),
+                                        .peer = bytes_str(n->peer_address),
+                                        .client = bytes_str(n->listen),
+                                        .http = bytes_str(n->http),
+                                        .zone = bytes_str(n->zone)});
 }
 
 /* ---- hello ---- */
@@ -86,13 +87,16 @@ static bool disk_is_known(const struct node *n, const struct wire_hello *h)
 static bool majority_recorded_disk(const struct node *n)
 {
     int others = n->identity.node_count - 1, know = 0;
-    for (int i = 1; i <= n->identity.node_count; i++) know += n->peers[i] && n->peers[i]->knows_my_disk;
+    for (int i = 1; i <= n->identity.node_count; i++)
+        know += n->peers[i] && n->peers[i]->knows_my_disk;
     return know > others / 2;
 }
 
 static void bootstrap_if_ready(struct node *n)
 {
-    if (n->identity.bootstrapped || n->identity.rolled_back || !rollback_records_durable(n) || !majority_recorded_disk(n)) return;
+    if (n->identity.bootstrapped || n->identity.rolled_back || !rollback_records_durable(n) ||
+        !majority_recorded_disk(n))
+        return;
     n->identity.bootstrapped = true;
     int error = identity_save(n->io, &n->identity);
     if (error) {
@@ -113,13 +117,15 @@ static bool is_removed(struct node *n, const struct wire_hello *h, char *text, s
     if (row->disk != h->disk || (row->state != RING_NODE_REMOVED && !replacement)) return false;
     if (replacement)
         snprintf(text, size,
-                 PREFIX_REMOVED "node %u was given up when node %u joined at its address with another "
-                         "data directory; this old one is not needed any more",
+                 PREFIX_REMOVED
+                 "node %u was given up when node %u joined at its address with another "
+                 "data directory; this old one is not needed any more",
                  h->node, replacement);
     else
         snprintf(text, size,
-                 PREFIX_REMOVED "node %u was removed from the cluster; its data directory is not needed "
-                         "any more",
+                 PREFIX_REMOVED
+                 "node %u was removed from the cluster; its data directory is not needed "
+                 "any more",
                  h->node);
     return true;
 }
@@ -231,7 +237,8 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     p->report_at = n->now;
     if (p->report.complete) p->full_state_at = n->now;
     record_peer_clock(p, p->report.wall_ms);
-    if (p->report.echo > p->state_valid_at && p->report.echo <= n->now) p->state_valid_at = p->report.echo;
+    if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)
+        p->state_valid_at = p->report.echo;
     ring_on_peer_epoch(p, p->report.epoch);
     if (p->report.complete) availability_forget(p);
     while (reader_remaining(&r) && wire_get_state(&r, &s)) {
@@ -369,8 +376,8 @@ static size_t next_frame(struct peer *p, struct io_conn *c, struct bytes in, str
 
 /* A frame of somebody who has not said yet who it is; a HELLO sets *peer. False: the connection
  * must be closed. */
-static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type, struct bytes payload,
-                        struct peer **peer)
+static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
+                               struct bytes payload, struct peer **peer)
 {
     struct peer *dialled = c->user;
     struct peer_auth *auth = dialled ? &dialled->auth : handshake_auth_of(n, c);
@@ -379,7 +386,8 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type, 
         peer_auth_step(auth, type, payload, io_conn_out(c));
         if (auth->state == PEER_AUTH_DONE && dialled) send_hello(n, c, dialled->id);
         if (auth->state != PEER_AUTH_FAILED) return true;
-        dialled ? peer_warn(dialled, TEXT_SECRET_MISMATCH, dialled->address) : handshake_reject(n, c);
+        dialled ? peer_warn(dialled, TEXT_SECRET_MISMATCH, dialled->address)
+                : handshake_reject(n, c);
     } else if (type == WIRE_HELLO && wire_get_hello(payload, &h)) {
         *peer = (dialled ? out_hello : in_hello)(n, c, &h);
     } else if (type == WIRE_JOIN && !dialled) {
@@ -443,7 +451,8 @@ static void finish_handshake(struct peer *p)
 void peers_on_records_durable(struct node *n)
 {
     for (int i = 1; i <= n->node_id_max && !n->dead; i++)
-        if (n->peers[i] && (n->peers[i]->in_hello_pending || n->peers[i]->out_hello_pending)) finish_handshake(n->peers[i]);
+        if (n->peers[i] && (n->peers[i]->in_hello_pending || n->peers[i]->out_hello_pending))
+            finish_handshake(n->peers[i]);
 }
 
 /* ---- connections that others dialled ---- */
@@ -653,7 +662,9 @@ static void state_of(struct group *g, struct wire_state *s)
     s->applied = g->shard->applied;
     s->checksum_origin = g->shard->checksum.origin;
     s->checksum = g->shard->checksum.sum;
-    if (!shard_checksum_at(g->shard, s->applied / SHARD_CHECKPOINT_INTERVAL * SHARD_CHECKPOINT_INTERVAL, &s->checkpoint_checksum))
+    if (!shard_checksum_at(g->shard,
+                           s->applied / SHARD_CHECKPOINT_INTERVAL * SHARD_CHECKPOINT_INTERVAL,
+                           &s->checkpoint_checksum))
         s->checkpoint_checksum = 0;
     s->keys = (uint64_t)g->shard->keys;
     s->load = g->load_rate;
@@ -754,8 +765,10 @@ void peers_tick(struct node *n)
             io_conn_close(p->out, false);
             out_down(p);
         }
-        bool outdated = p->cluster_version < node_cluster_version(n); /* it came just as the level rose */
-        if (p->out_ready && (outdated || n->now > p->last_received_at + PEER_TIMEOUT)) peer_disconnect(p);
+        bool outdated =
+            p->cluster_version < node_cluster_version(n); /* it came just as the level rose */
+        if (p->out_ready && (outdated || n->now > p->last_received_at + PEER_TIMEOUT))
+            peer_disconnect(p);
         bool may = !p->out && node_due(n, p->dial_at) &&
                    rollback_records_durable(n); /* a HELLO says what is on disk */
         if (p->address[0] && may && !is_address_reused(n, p)) dial(p);
@@ -778,17 +791,18 @@ bool peers_changed(struct node *n)
         if (i == n->identity.node) continue;
         const struct lease_peer *l = &n->leases.peer[i];
         struct peer_liveness *seen = &n->peer_liveness[i],
-                         now = {.silent = lease_suspects(&n->leases, i, n->config.election_ms * MS,
-                                                         n->started_at, n->now),
-                                .connected = n->peers[i] && n->peers[i]->out_ready,
-                                .supports = l->supported_until > n->now,
-                                .mark = l->supported_mark};
+                             now = {.silent =
+                                        lease_suspects(&n->leases, i, n->config.election_ms * MS,
+                                                       n->started_at, n->now),
+                                    .connected = n->peers[i] && n->peers[i]->out_ready,
+                                    .supports = l->supported_until > n->now,
+                                    .mark = l->supported_mark};
         changed |= now.silent != seen->silent || now.connected != seen->connected ||
                    now.supports != seen->supports || now.mark != seen->mark;
         *seen = now;
         if (!now.silent)
             node_schedule_tick(n, (l->heartbeat_at ? l->heartbeat_at : n->started_at) +
-                                n->config.election_ms * MS + 1);
+                                      n->config.election_ms * MS + 1);
         if (now.supports) node_schedule_tick(n, l->supported_until);
     }
     return changed;

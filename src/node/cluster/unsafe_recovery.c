@@ -3,10 +3,10 @@
  *
  * The survivor's record gets a configuration of itself alone, as if an entry born at a ballot far
  * above all had set it. At its next start it asks a quorum of this configuration, which is itself,
- * and so chooses all that it had accepted (docs/internals/paxos.md, P4), acknowledged or not. The others'
- * votes count no more (P16), and replica ids that they may have given out are not used again. Its
- * first configuration entry overtakes the cluster map (reconcile.c), which makes the others drop
- * what they have, should they come back, and new replicas be made. */
+ * and so chooses all that it had accepted (docs/internals/paxos.md, P4), acknowledged or not. The
+ * others' votes count no more (P16), and replica ids that they may have given out are not used
+ * again. Its first configuration entry overtakes the cluster map (reconcile.c), which makes the
+ * others drop what they have, should they come back, and new replicas be made. */
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
 #include "store/wal_scan.h"
@@ -26,13 +26,13 @@ static void add_record(void *ctx, const struct shard_record *r)
 {
     struct survivors *s = ctx;
     struct node_surviving_replica one = {.group = r->group,
-                                .replica = r->replica,
-                                .slot_lo = r->slot_lo,
-                                .slot_hi = r->slot_hi,
-                                .applied = r->applied,
-                                .last = r->applied,
-                                .at_ms = r->now_ms,
-                                .recovered_ms = r->recovered_ms};
+                                         .replica = r->replica,
+                                         .slot_lo = r->slot_lo,
+                                         .slot_hi = r->slot_hi,
+                                         .applied = r->applied,
+                                         .last = r->applied,
+                                         .at_ms = r->now_ms,
+                                         .recovered_ms = r->recovered_ms};
     if (r->state != SHARD_LIVE || !paxos_config_decode(r->config, &one.config)) return;
     s->list = mem_realloc(s->list, (s->count + 1) * sizeof *s->list);
     s->list[s->count++] = one;
@@ -48,7 +48,7 @@ static int64_t time_of(const struct wal_record *r)
 }
 
 static void add_wal_record(void *ctx, const struct wal_location *place, uint64_t lsn,
-                     const struct wal_record *r)
+                           const struct wal_record *r)
 {
     struct survivors *s = ctx;
     uint32_t a = 0, b = s->count;
@@ -69,8 +69,8 @@ static void add_wal_record(void *ctx, const struct wal_location *place, uint64_t
     if (time_of(r) > one->at_ms) one->at_ms = time_of(r);
 }
 
-bool node_surviving_replicas(struct io *io, struct engine *e, struct node_surviving_replica **out, uint32_t *count,
-                    char *error, size_t error_size)
+bool node_surviving_replicas(struct io *io, struct engine *e, struct node_surviving_replica **out,
+                             uint32_t *count, char *error, size_t error_size)
 {
     struct survivors s = {0};
     struct scan_sink sink = {.record = add_wal_record, .ctx = &s};
@@ -87,7 +87,8 @@ bool node_surviving_replicas(struct io *io, struct engine *e, struct node_surviv
     return good;
 }
 
-int node_unsafe_recover(struct io *io, struct engine *e, const struct node_surviving_replica *s, int64_t now_ms)
+int node_unsafe_recover(struct io *io, struct engine *e, const struct node_surviving_replica *s,
+                        int64_t now_ms)
 {
     struct identity id;
     struct buf config = {0};

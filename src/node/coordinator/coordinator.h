@@ -1,7 +1,7 @@
 /* coord: what concerns several groups at once, at the node that coordinates it: transactions
- * (txn*.c, txn_interactive.c for BEGIN), what a dead coordinator left (txn_recover.c), cuts of the whole
- * database (db_snapshot.c) and reading them (snapshot_read.h). The machines are in src/txn; here their effects
- * become calls.
+ * (txn*.c, txn_interactive.c for BEGIN), what a dead coordinator left (txn_recover.c), cuts of the
+ * whole database (db_snapshot.c) and reading them (snapshot_read.h). The machines are in src/txn;
+ * here their effects become calls.
  *
  * For `work` and `front`. It promises: all or nothing, strictly serializable, and no key stays
  * locked whoever dies (docs/internals/two-phase-commit.md). */
@@ -30,14 +30,14 @@ void txn_session_begin(struct client *c, const struct cmd_args *a, struct reply 
 bool txn_session_is_read_only(const struct client *c);
 /* One on keys: answered, or made a request of. */
 void txn_session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct reply *out);
+                         struct reply *out);
 /* Answers, or makes a request of it. token: empty, or IDEMPOTENT's. */
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    struct bytes token, struct reply *out);
+                        struct bytes token, struct reply *out);
 void txn_session_rollback(struct client *c, const struct cmd_args *a, struct reply *out);
 void txn_session_savepoint(struct client *c, const struct cmd_args *a, struct reply *out);
-void txn_session_free(struct client *c); /* rolls back, if there is something */
-#define TXN_SESSION_TIMEOUT_MS_MAX 3600000       /* of node->begin_ms_max */
+void txn_session_free(struct client *c);   /* rolls back, if there is something */
+#define TXN_SESSION_TIMEOUT_MS_MAX 3600000 /* of node->begin_ms_max */
 
 /* ---- snapshot_stream.c ---- */
 void snapshot_opens_tick(struct node *n);

@@ -1,7 +1,8 @@
 /* A cut of the whole database at its coordinator, the node whose client asked for a snapshot:
- * txn/db_snapshot.h says what comes after what; here that is carried out. An attempt that is void is
- * followed by another with an id of its own. What is made is written down in group 0, and only then
- * is there a snapshot: what replicas keep without that is found by nobody, and goes in its time. */
+ * txn/db_snapshot.h says what comes after what; here that is carried out. An attempt that is void
+ * is followed by another with an id of its own. What is made is written down in group 0, and only
+ * then is there a snapshot: what replicas keep without that is found by nobody, and goes in its
+ * time. */
 #include "node/coordinator/coordinator.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -11,9 +12,9 @@
 #include <stdlib.h>
 
 #define ATTEMPT_TIMEOUT (FREEZE_MAX_NS + 50 * MS) /* the holds are over by then */
-#define RETRY_FOR     (8000 * MS)
+#define RETRY_FOR       (8000 * MS)
 #define BACKOFF_FIRST   (20 * MS) /* at least; twice as long each time, up to: */
-#define BACKOFF_MAX  (500 * MS)
+#define BACKOFF_MAX     (500 * MS)
 #define RELEASE_TIMEOUT (2000 * MS)
 
 struct group_result { /* one group's */
@@ -85,7 +86,7 @@ static void fail(struct snapshot_creation *c, const char *text)
 static void on_reply(void *ctx, struct parsed_reply result);
 
 static void send_step(struct snapshot_creation *c, uint32_t part, uint8_t effect, const char *name,
-                 const uint64_t *number, uint32_t numbers)
+                      const uint64_t *number, uint32_t numbers)
 {
     struct step_request *a = mem_zalloc(sizeof *a);
     struct buf text = {0};
@@ -95,12 +96,12 @@ static void send_step(struct snapshot_creation *c, uint32_t part, uint8_t effect
     for (uint32_t i = 0; i < numbers; i++) arg[i] = bytes_of(text.data + (size_t)8 * i, 8);
     c->in_flight++;
     router_send(c->node, c->group[part].group,
-               &(struct router_command){.name = name,
-                              .arg = arg,
-                              .count = numbers,
-                              .done = on_reply,
-                              .ctx = a,
-                              .timeout_ns = ATTEMPT_TIMEOUT});
+                &(struct router_command){.name = name,
+                                         .arg = arg,
+                                         .count = numbers,
+                                         .done = on_reply,
+                                         .ctx = a,
+                                         .timeout_ns = ATTEMPT_TIMEOUT});
     buf_deinit(&text);
 }
 
@@ -126,7 +127,8 @@ static bool parse_resume_reply(struct group_result *p, struct reader *r)
     return true;
 }
 
-static bool parse_reply(struct snapshot_creation *c, const struct step_request *a, struct parsed_reply result)
+static bool parse_reply(struct snapshot_creation *c, const struct step_request *a,
+                        struct parsed_reply result)
 {
     if (result.status != REPLY_STATUS_OK) return false;
     if (a->effect == DB_SNAPSHOT_FX_SNAP) return true;
@@ -146,8 +148,10 @@ static void on_reply(void *ctx, struct parsed_reply result)
     if (!c->over && c->running && a->id == c->id && a->effect != DB_SNAPSHOT_FX_RELEASE) {
         bool yes = parse_reply(c, a, result);
         if (!yes)
-            keep_error(c, result.status == REPLY_STATUS_OK ? BYTES("an answer cannot be read") : result.bytes);
-        db_snapshot_attempt_step(&c->machine, yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, a->part, on_effect, c);
+            keep_error(c, result.status == REPLY_STATUS_OK ? BYTES("an answer cannot be read")
+                                                           : result.bytes);
+        db_snapshot_attempt_step(&c->machine, yes ? DB_SNAPSHOT_EV_YES : DB_SNAPSHOT_EV_NO, a->part,
+                                 on_effect, c);
     }
     mem_free(a);
     free_if_over(c);
@@ -183,7 +187,8 @@ static void put_included_txns(const struct snapshot_creation *c, struct buf *in)
     if (count) qsort(row, count, sizeof *row, row_compare);
     db_snapshot_resolve_txns(row, count);
     for (uint32_t i = 0; i < count; i++) {
-        bool again = i && row[i].coordinator == row[i - 1].coordinator && row[i].seq == row[i - 1].seq;
+        bool again =
+            i && row[i].coordinator == row[i - 1].coordinator && row[i].seq == row[i - 1].seq;
         if (row[i].included && !again) buf_u64(in, row[i].coordinator), buf_u64(in, row[i].seq);
     }
     mem_free(row);
@@ -193,15 +198,16 @@ static void put_row(const struct snapshot_creation *c, struct buf *out)
 {
     struct buf part = {0}, in = {0};
     struct db_snapshot_meta s = {.id = c->id,
-                             .expires_ms = c->ttl_ms,
-                             .node = c->node->identity.node,
-                             .job = c->job,
-                             .parts = c->count};
+                                 .expires_ms = c->ttl_ms,
+                                 .node = c->node->identity.node,
+                                 .job = c->job,
+                                 .parts = c->count};
     for (uint32_t i = 0; i < c->count; i++) {
         const struct group_result *p = &c->group[i];
         if (s.freeze_ns < p->frozen_ns) s.freeze_ns = p->frozen_ns;
-        db_snapshot_part_put(&part, &(struct db_snapshot_meta_part){p->group, c->state[i].slot_lo,
-                                                        c->state[i].slot_hi, p->position});
+        db_snapshot_part_put(&part,
+                             &(struct db_snapshot_meta_part){p->group, c->state[i].slot_lo,
+                                                             c->state[i].slot_hi, p->position});
     }
     put_included_txns(c, &in);
     s.part = buf_bytes(&part);
@@ -238,8 +244,8 @@ static void record_snapshot(struct snapshot_creation *c)
     struct buf row = {0};
     put_row(c, &row);
     c->in_flight++;
-    router_send_args(c->node, 0, "synod|snapshot", (struct bytes[]){BYTES("PUT"), buf_bytes(&row)}, 2,
-             on_recorded, c);
+    router_send_args(c->node, 0, "synod|snapshot", (struct bytes[]){BYTES("PUT"), buf_bytes(&row)},
+                     2, on_recorded, c);
     buf_deinit(&row);
 }
 
@@ -262,9 +268,12 @@ static void on_effect(void *ctx, const struct db_snapshot_effect *fx)
     struct snapshot_creation *c = ctx;
     uint64_t leadership = c->group ? c->group[fx->part].leadership : 0;
     switch (fx->type) {
-    case DB_SNAPSHOT_FX_FREEZE: send_step(c, fx->part, fx->type, "synod|freeze", (uint64_t[]){c->id}, 1); break;
+    case DB_SNAPSHOT_FX_FREEZE:
+        send_step(c, fx->part, fx->type, "synod|freeze", (uint64_t[]){c->id}, 1);
+        break;
     case DB_SNAPSHOT_FX_SNAP:
-        send_step(c, fx->part, fx->type, "synod|snap", (uint64_t[]){c->id, leadership, c->ttl_ms}, 3);
+        send_step(c, fx->part, fx->type, "synod|snap", (uint64_t[]){c->id, leadership, c->ttl_ms},
+                  3);
         break;
     case DB_SNAPSHOT_FX_RESUME:
         send_step(c, fx->part, fx->type, "synod|resume", (uint64_t[]){c->id, leadership}, 2);
@@ -333,7 +342,8 @@ static void give_up(struct snapshot_creation *c)
     buf_printf(&text,
                "TRYAGAIN no cut of all groups could be made within %u s (%.*s); nothing is held, "
                "try again later",
-               (unsigned)(RETRY_FOR / (1000 * MS)), (int)c->error.size, (const char *)c->error.data);
+               (unsigned)(RETRY_FOR / (1000 * MS)), (int)c->error.size,
+               (const char *)c->error.data);
     buf_u8(&text, 0);
     fail(c, (const char *)text.data);
     buf_deinit(&text);
@@ -400,7 +410,8 @@ void db_snapshot_release(struct node *n, uint64_t snapshot_id)
         if (n->group[i]->row.state != RING_GROUP_SERVING) continue;
         router_send(
             n, i,
-            &(struct router_command){.name = "synod|letgo", .arg = arg, .count = 2, .timeout_ns = RELEASE_TIMEOUT});
+            &(struct router_command){
+                .name = "synod|letgo", .arg = arg, .count = 2, .timeout_ns = RELEASE_TIMEOUT});
     }
     buf_deinit(&text);
 }

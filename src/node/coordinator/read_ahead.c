@@ -73,7 +73,8 @@ static enum engine_result read_from(struct read_ahead *a, struct bytes from, str
         buf_append_bytes(&a->hi, hi);
     }
     struct buf to = buf_copy(buf_bytes(&a->hi)); /* take_row moves a->hi */
-    enum engine_result r = layers_pin_range(a->state, buf_bytes(&lo), buf_bytes(&to), buffer_row, a);
+    enum engine_result r =
+        layers_pin_range(a->state, buf_bytes(&lo), buf_bytes(&to), buffer_row, a);
     buf_deinit(&a->lo), buf_deinit(&to);
     a->lo = lo;
     if (r == ENGINE_E_IO) buf_clear(&a->hi), a->count = a->next = 0;
@@ -111,9 +112,9 @@ static bool visit(struct read_ahead *a, struct bytes lo, struct bytes hi,
     return true;
 }
 
-static enum engine_result scan_buffered(struct read_ahead *a, struct bytes lo, struct bytes hi,
-                               bool (*each)(void *ctx, struct bytes key, struct bytes value),
-                               void *ctx)
+static enum engine_result
+scan_buffered(struct read_ahead *a, struct bytes lo, struct bytes hi,
+              bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     for (;;) {
         if (!is_buffered(a, lo)) {

@@ -24,7 +24,7 @@ struct read_ahead {
     struct read_ahead_row *row;
     uint32_t count, capacity;
     uint32_t next; /* the row behind those of the last visit */
-    bool scanning;    /* a walk is under way: its rows stay */
+    bool scanning; /* a walk is under way: its rows stay */
 };
 
 void read_ahead_free(struct read_ahead *a);

@@ -1,5 +1,6 @@
-/* Keeps this node's pinned states in step with the snapshot rows in group 0 (docs/internals/snapshots.md,
- * "Leases"). While the node has pins, it reads the remaining lease of each snapshot once a second.
+/* Keeps this node's pinned states in step with the snapshot rows in group 0
+ * (docs/internals/snapshots.md, "Leases"). While the node has pins, it reads the remaining lease of
+ * each snapshot once a second.
  *
  * A renewal therefore writes one row, whatever the number of groups. The same check releases pins
  * that no message would release: those of a coordinator that died before it wrote the row, those

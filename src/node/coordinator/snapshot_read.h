@@ -9,8 +9,8 @@
 /* Into how many ranges a part is divided if the whole snapshot is to be about `wanted`: the same
  * for all who ask. And the k-th: [*lo, *hi). */
 uint32_t snapshot_range_count(const struct db_snapshot_meta_part *p, int64_t desired);
-void snapshot_range(const struct db_snapshot_meta_part *p, uint32_t ranges, uint32_t k, uint16_t *lo,
-                    uint16_t *hi);
+void snapshot_range(const struct db_snapshot_meta_part *p, uint32_t ranges, uint32_t k,
+                    uint16_t *lo, uint16_t *hi);
 /* Nodes that have a replica with data of the group, as far as is known; the leader, which has most
  * to do, last. At most PAXOS_MEMBERS_MAX. */
 uint32_t snapshot_replica_nodes(struct node *n, uint32_t group, uint16_t *node);
@@ -32,7 +32,7 @@ void snapshot_close(struct snapshot_stream *s);
 void snapshot_select(struct snapshot_stream *s, uint8_t db);
 
 enum snapshot_result {
-    SNAPSHOT_MORE,       /* and there may be more */
+    SNAPSHOT_MORE,        /* and there may be more */
     SNAPSHOT_END,         /* a piece, the last one */
     SNAPSHOT_E_IO,        /* the store failed to read: what was given is not all */
     SNAPSHOT_E_TOO_LARGE, /* a value is larger than the piece may hold: likewise */
@@ -43,10 +43,11 @@ enum snapshot_result {
  * scan_slot_place(slot_lo) or where the last one ended; SNAPSHOT_END: *place is CUT_PLACE_END
  * now. Keys that had expired are not given. Blocks for the disk: on any thread, one at a time. */
 enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cursor,
-                                    const struct db_snapshot_read_options *options, struct buf *records);
+                                         const struct db_snapshot_read_options *options,
+                                         struct buf *records);
 /* A part of one value, or nothing (cut_read_part). Otherwise the same. */
 enum snapshot_result snapshot_read_value_part(struct snapshot_stream *s, struct bytes key,
-                                   struct dump_part *part, struct buf *out);
+                                              struct dump_part *part, struct buf *out);
 /* The databases that have keys in its slots, a bit for each. Otherwise the same. */
 enum snapshot_result snapshot_databases(struct snapshot_stream *s, uint64_t *dbs);
 

@@ -10,8 +10,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define OPEN_TIMEOUT (10000 * MS) /* until what was in memory is on its way to the disk */
-#define OVERLAY_OBJID_FIRST   (1ull << 62) /* of what transactions made that are in the cut */
+#define OPEN_TIMEOUT        (10000 * MS) /* until what was in memory is on its way to the disk */
+#define OVERLAY_OBJID_FIRST (1ull << 62) /* of what transactions made that are in the cut */
 
 struct snapshot_stream {
     struct list link; /* node->opens, while it waits */
@@ -92,8 +92,8 @@ static void request_snapshot_row(struct snapshot_stream *s)
     struct buf id = {0};
     buf_u64(&id, s->pin->snapshot_id);
     s->request_pending = true;
-    router_send_args(s->node, 0, "synod|snapshot-read", (struct bytes[]){BYTES("GET"), buf_bytes(&id)}, 2,
-             on_snapshot_row, s);
+    router_send_args(s->node, 0, "synod|snapshot-read",
+                     (struct bytes[]){BYTES("GET"), buf_bytes(&id)}, 2, on_snapshot_row, s);
     buf_deinit(&id);
 }
 
@@ -221,8 +221,8 @@ static void stream_overlay(struct snapshot_stream *s)
     s->begun = true;
     s->read_ahead.state = p->state;
     view_init(&s->view);
-    view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0, OVERLAY_OBJID_FIRST,
-               p->slot_lo, p->slot_hi);
+    view_begin(&s->view, &(struct view_source){source_get, source_range, s}, p->now_ms, 0,
+               OVERLAY_OBJID_FIRST, p->slot_lo, p->slot_hi);
     s->failed = !db_snapshot_apply_prepared(&s->view, buf_bytes(&p->transactions));
 }
 
@@ -239,7 +239,8 @@ void snapshot_select(struct snapshot_stream *s, uint8_t db)
 }
 
 enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cursor,
-                                    const struct db_snapshot_read_options *options, struct buf *records)
+                                         const struct db_snapshot_read_options *options,
+                                         struct buf *records)
 {
     uint64_t lo = scan_slot_cursor(s->slot_lo), hi = scan_slot_cursor(s->slot_hi);
     if (*cursor < lo) *cursor = lo;
@@ -249,10 +250,12 @@ enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cu
     }
     if (!stream_begin(s)) return SNAPSHOT_E_IO;
     s->keys_only = options->no_values;
-    enum db_snapshot_read_result read = db_snapshot_read(&s->view, cursor, s->slot_hi, options, records);
+    enum db_snapshot_read_result read =
+        db_snapshot_read(&s->view, cursor, s->slot_hi, options, records);
     row_copies_free(&s->lent);
     switch (read) {
-    case DB_SNAPSHOT_READ_OK: return *cursor == DB_SNAPSHOT_CURSOR_END ? SNAPSHOT_END : SNAPSHOT_MORE;
+    case DB_SNAPSHOT_READ_OK:
+        return *cursor == DB_SNAPSHOT_CURSOR_END ? SNAPSHOT_END : SNAPSHOT_MORE;
     case DB_SNAPSHOT_READ_TOO_LARGE: return SNAPSHOT_E_TOO_LARGE;
     default: return SNAPSHOT_E_IO;
     }
@@ -260,7 +263,7 @@ enum snapshot_result snapshot_read_batch(struct snapshot_stream *s, uint64_t *cu
 
 /* Rows of one value are not beside each other: nothing is read ahead. */
 enum snapshot_result snapshot_read_value_part(struct snapshot_stream *s, struct bytes key,
-                                   struct dump_part *part, struct buf *out)
+                                              struct dump_part *part, struct buf *out)
 {
     if (!stream_begin(s)) return SNAPSHOT_E_IO;
     s->keys_only = true;
@@ -304,8 +307,8 @@ uint32_t snapshot_range_count(const struct db_snapshot_meta_part *p, int64_t des
     return pieces < 1 ? 1 : pieces > width ? width : pieces;
 }
 
-void snapshot_range(const struct db_snapshot_meta_part *p, uint32_t ranges, uint32_t k, uint16_t *lo,
-                    uint16_t *hi)
+void snapshot_range(const struct db_snapshot_meta_part *p, uint32_t ranges, uint32_t k,
+                    uint16_t *lo, uint16_t *hi)
 {
     uint32_t width = (uint32_t)(p->slot_hi - p->slot_lo);
     *lo = (uint16_t)(p->slot_lo + k * width / ranges);

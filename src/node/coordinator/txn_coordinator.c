@@ -13,10 +13,10 @@
 
 #include <inttypes.h>
 
-#define SCAN_BACKOFF_FACTOR  8    /* times as long as it kept writers waiting in vain, at most */
-#define BACKOFF_MS_MAX   2000 /* ms */
-#define RESEND_AFTER (20 * MS)
-#define LOCK_ITEMS_MAX                                                                                 \
+#define SCAN_BACKOFF_FACTOR 8    /* times as long as it kept writers waiting in vain, at most */
+#define BACKOFF_MS_MAX      2000 /* ms */
+#define RESEND_AFTER        (20 * MS)
+#define LOCK_ITEMS_MAX                                                                             \
     1000 /* that are asked for at once: the leader locks and reads them in one turn */
 
 /* Giving up after PREPARE leaves the outcome unknown and the keys locked until recovery, so a
@@ -111,14 +111,18 @@ static void keep_error(struct transaction *t, struct bytes text)
 static uint8_t event_for_error(struct transaction *t, struct parsed_reply result)
 {
     bool lost = result.status == REPLY_STATUS_UNKNOWN;
-    t->retryable = lost || result.status == REPLY_STATUS_TXNLOST || result.status == REPLY_STATUS_TRYAGAIN;
+    t->retryable =
+        lost || result.status == REPLY_STATUS_TXNLOST || result.status == REPLY_STATUS_TRYAGAIN;
     if (lost) return TXN_EV_LOST;
     if (!t->retryable) keep_error(t, result.bytes);
-    return result.status == REPLY_STATUS_TRYAGAIN || result.status == REPLY_STATUS_CLUSTERDOWN ? TXN_EV_FAILED : TXN_EV_NO;
+    return result.status == REPLY_STATUS_TRYAGAIN || result.status == REPLY_STATUS_CLUSTERDOWN
+               ? TXN_EV_FAILED
+               : TXN_EV_NO;
 }
 
 /* LOCK: token, times, rows. False: it cannot be read. */
-static bool parse_lock_reply(struct transaction *t, struct txn_participant *p, struct parsed_reply result)
+static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
+                             struct parsed_reply result)
 {
     if (result.type != REPLY_TYPE_STRING || result.bytes.size < 24) return false;
     struct reader r = reader_of(result.bytes);
@@ -158,7 +162,7 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
         transaction_event(t,
                           result.number > 0    ? TXN_EV_YES
                           : result.number == 0 ? TXN_EV_NO
-                                            : TXN_EV_NO_RECORD,
+                                               : TXN_EV_NO_RECORD,
                           i);
     } else {
         transaction_event(t, TXN_EV_YES, i);
@@ -177,8 +181,8 @@ static void send_as(struct transaction *t, uint32_t i, uint64_t seq, bool locks,
     if (t->trace) a->step = txn_trace_request(t, i, name);
     t->in_flight++;
     router_send(t->node, t->part[i].group,
-               &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL, &a->read_position,
-                              .db = db});
+                &(struct router_command){name, arg, count, on_reply, a, a->step ? &a->report : NULL,
+                                         &a->read_position, .db = db});
 }
 
 static void send(struct transaction *t, uint32_t i, const char *name, const struct bytes *arg,
@@ -226,7 +230,8 @@ static struct bytes next_items(struct txn_participant *p)
 {
     struct bytes left = {p->items.data + p->items_requested, p->items.size - p->items_requested};
     struct reader r = reader_of(left);
-    for (int k = 0; k < LOCK_ITEMS_MAX && reader_remaining(&r); k++) (void)reader_u8(&r), reader_blob(&r);
+    for (int k = 0; k < LOCK_ITEMS_MAX && reader_remaining(&r); k++)
+        (void)reader_u8(&r), reader_blob(&r);
     left.size -= reader_remaining(&r);
     p->items_requested += left.size;
     return left;
@@ -249,8 +254,9 @@ void transaction_read(struct transaction *t, uint32_t i, struct bytes lo, struct
 static bool command_may_write(const struct transaction *t)
 {
     const struct request *r = t->r;
-    return r->writes && (!(r->command->flags & CMD_SCRIPT) ||
-                         user_has_write_command(users_by_request_id(t->node->access.users, r->user_id)));
+    return r->writes &&
+           (!(r->command->flags & CMD_SCRIPT) ||
+            user_has_write_command(users_by_request_id(t->node->access.users, r->user_id)));
 }
 
 static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
@@ -263,7 +269,8 @@ static void send_lock(struct transaction *t, uint32_t i, struct bytes id)
         buf_u8(&start, command_may_write(t) ? TXN_COMMAND_WRITES : TXN_COMMAND_READS);
     buf_u64(&number, p->token);
     buf_u64(&number, p->reverse);
-    if (scan_txn_is_page(buf_bytes(&p->lo))) locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
+    if (scan_txn_is_page(buf_bytes(&p->lo)))
+        locks_put_item(&number, LOCK_GROUP, bytes_of(p->slot, 2));
     struct bytes n = buf_bytes(&number);
     struct bytes items = p->lo.size ? bytes_of(n.data + 16, n.size - 16) : next_items(p);
     /* What is watched is looked at once all is locked, for then it stays as it is. */
@@ -302,7 +309,9 @@ static void send_part(struct transaction *t, uint32_t i)
         t->commit_until = t->node->now + COMMIT_TIME_MIN;
     switch (p->last_effect) {
     case TXN_FX_LOCK: send_lock(t, i, d); break;
-    case TXN_FX_VALIDATE: send(t, i, "synod|holds", (struct bytes[]){d, buf_bytes(&number)}, 2); break;
+    case TXN_FX_VALIDATE:
+        send(t, i, "synod|holds", (struct bytes[]){d, buf_bytes(&number)}, 2);
+        break;
     case TXN_FX_PREPARE:
         put_record(t, i, &record);
         send(t, i, t->allowed_on_full_disk ? "synod|prepare-free" : "synod|prepare",
@@ -399,7 +408,8 @@ static void on_aborted(struct transaction *t)
 {
     struct node *n = t->node;
     struct buf text = {0};
-    if (t->watch_failed && t->r->command->kind == CMD_IS_ONCE) { /* perhaps it was itself who wrote */
+    if (t->watch_failed &&
+        t->r->command->kind == CMD_IS_ONCE) { /* perhaps it was itself who wrote */
         start_retry(t)->nil = true;
         return;
     }
@@ -615,7 +625,8 @@ static void transaction_tick(struct timer *a)
     }
     txn_queue_check_blocked(t);
     transaction_stall_tick(t);
-    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1, t->wait_until + 1, t->keepalive_at};
+    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1, t->wait_until + 1,
+                              t->keepalive_at};
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)
         if (times[i] > n->now) transaction_tick_at(t, times[i]);
     transaction_free_if_over(t);
@@ -659,7 +670,8 @@ void txn_from_request(struct request *r)
 
 bool txn_is_queued(const struct request *r)
 {
-    return r->owner_timer && txn_queue_is_waiting(LIST_OF(r->owner_timer, struct transaction, timer));
+    return r->owner_timer &&
+           txn_queue_is_waiting(LIST_OF(r->owner_timer, struct transaction, timer));
 }
 
 uint32_t txn_kill_scripts(struct node *n)
@@ -670,7 +682,8 @@ uint32_t txn_kill_scripts(struct node *n)
         struct transaction *t = LIST_OF(l, struct transaction, link);
         next = l->next;
         bool early = t->begun && t->machine.phase <= TXN_VALIDATING_READERS && !t->over;
-        if (!early || !t->r || t->view || !script_is_contained_in(t->r->command, &t->r->args)) continue;
+        if (!early || !t->r || t->view || !script_is_contained_in(t->r->command, &t->r->args))
+            continue;
         killed++;
         buf_clear(&t->error);
         buf_append_bytes(&t->error, BYTES("ERR Error running script: it was killed by SCRIPT KILL; "

@@ -1,6 +1,6 @@
-/* A transaction over several groups at its coordinator: what txn_coordinator.c (its life, what it asks and
- * answers), txn_plan.c (which keys, in which groups), txn_eval.c (evaluating it) and txn_interactive.c
- * (BEGIN: its commands come one by one) share. */
+/* A transaction over several groups at its coordinator: what txn_coordinator.c (its life, what it
+ * asks and answers), txn_plan.c (which keys, in which groups), txn_eval.c (evaluating it) and
+ * txn_interactive.c (BEGIN: its commands come one by one) share. */
 #ifndef SYNOD_NODE_COORDINATOR_TXN_COORDINATOR_H
 #define SYNOD_NODE_COORDINATOR_TXN_COORDINATOR_H
 
@@ -22,15 +22,16 @@ struct txn_lock_item {
 /* What the coordinator has of one group. */
 struct txn_participant {
     uint32_t group;
-    uint64_t read_position; /* whoever has applied that has all that was read there, or is prepared */
+    uint64_t
+        read_position; /* whoever has applied that has all that was read there, or is prepared */
     uint64_t token;
-    uint64_t request_seq;     /* answers to earlier ones are for nobody */
+    uint64_t request_seq;  /* answers to earlier ones are for nobody */
     uint64_t requested_at; /* ns: when the last request was sent to it */
-    uint8_t last_effect;     /* the last effect of the machine; AGAIN repeats it */
+    uint8_t last_effect;   /* the last effect of the machine; AGAIN repeats it */
     bool commit, resend;
     struct buf items, watches, effects;
     size_t items_requested; /* LOCK: bytes of `items` that were asked for: a piece at a time */
-    struct buf lo, hi;  /* LOCK: a range to read, too; empty: none */
+    struct buf lo, hi;      /* LOCK: a range to read, too; empty: none */
     bool reverse;
     bool scans;      /* it has, or asks for, all keys: */
     uint8_t slot[2]; /* ... one of the group's */
@@ -39,11 +40,11 @@ struct txn_participant {
 /* See txn_stall.c. */
 struct txn_stall {
     uint64_t locked_since; /* ns: when this attempt got its first lock; 0: it has none */
-    uint64_t probed_at;   /* ns */
-    uint32_t probes;      /* unanswered ones */
-    uint32_t count;       /* attempts that stalled */
-    bool stalled;           /* this attempt stalled at `group` */
-    bool locks_first;     /* this attempt is locking `group` alone */
+    uint64_t probed_at;    /* ns */
+    uint32_t probes;       /* unanswered ones */
+    uint32_t count;        /* attempts that stalled */
+    bool stalled;          /* this attempt stalled at `group` */
+    bool locks_first;      /* this attempt is locking `group` alone */
     uint32_t group;
     struct buf items; /* the locks that were requested there */
 };
@@ -71,21 +72,21 @@ struct transaction {
     struct buf token; /* the key of its row (txn_row), if there is one: an item too */
     struct remote_rows *rows;
     int64_t now_ms;
-    uint64_t seed; /* of all its evaluations */
-    bool undeclared_keys;    /* scripts came to keys that nobody had named */
-    bool needs_locks;    /* this evaluation came to keys that are not locked: those of this round */
+    uint64_t seed;        /* of all its evaluations */
+    bool undeclared_keys; /* scripts came to keys that nobody had named */
+    bool needs_locks;   /* this evaluation came to keys that are not locked: those of this round */
     uint32_t keys_used; /* ... and before that, to so many that are */
     uint32_t evaluations;
     /* Of the command that is evaluated: */
-    uint64_t eval_ns;        /* ns, in evaluations on the reactor */
-    bool discovers_keys;       /* it comes to keys by itself, as scripts do */
-    uint32_t keys_discovered;        /* ... so many locks were asked for in that way */
-    bool long_running;          /* it is evaluated on another thread: */
+    uint64_t eval_ns;            /* ns, in evaluations on the reactor */
+    bool discovers_keys;         /* it comes to keys by itself, as scripts do */
+    uint32_t keys_discovered;    /* ... so many locks were asked for in that way */
+    bool long_running;           /* it is evaluated on another thread: */
     struct txn_offload *offload; /* ... now; */
-    bool abort_pending;         /* ... meanwhile */
-    struct view_mark mark; /* of an open one: before the evaluation, */
-    struct prng random;    /* ... to come to the same keys again */
-    struct map missed;     /* hash of a collection -> how often a row of it was */
+    bool abort_pending;          /* ... meanwhile */
+    struct view_mark mark;       /* of an open one: before the evaluation, */
+    struct prng random;          /* ... to come to the same keys again */
+    struct map missed;           /* hash of a collection -> how often a row of it was */
     struct buf reply, error, messages;
     uint32_t expired; /* keys that its effects delete as expired */
     struct {
@@ -97,7 +98,7 @@ struct transaction {
     struct view *view;       /* what they have written; NULL: it is none */
     struct session *session; /* its client's; NULL: that has gone, or said COMMIT or ROLLBACK */
     uint32_t round;          /* of them */
-    bool command_waiting;              /* its command may not begin yet */
+    bool command_waiting;    /* its command may not begin yet */
     uint64_t wait_until, keepalive_at;
 };
 
@@ -173,13 +174,15 @@ static inline bool transaction_must_wait(const struct transaction *t)
     return t->r->client && request_must_wait_in_pipeline(t->r->client, t->r);
 }
 
-/* txn_copy.c: makes the copy that this row asks for (redis/internal/staged_copy.h), and evaluates again. */
+/* txn_copy.c: makes the copy that this row asks for (redis/internal/staged_copy.h), and evaluates
+ * again. */
 void transaction_copy(struct transaction *t, struct bytes row);
 
 /* txn_stall.c: releases the locks of a transaction that waits too long for one group. */
-void transaction_stall_on_request(struct transaction *t, uint32_t part); /* a request is being sent */
-void transaction_stall_on_grant(struct transaction *t);              /* a LOCK was granted */
-void transaction_stall_tick(struct transaction *t); /* may abort it; sets its own alarm */
+void transaction_stall_on_request(struct transaction *t,
+                                  uint32_t part);       /* a request is being sent */
+void transaction_stall_on_grant(struct transaction *t); /* a LOCK was granted */
+void transaction_stall_tick(struct transaction *t);     /* may abort it; sets its own alarm */
 void transaction_stall_carry_over(struct transaction *t, struct transaction *next); /* on a retry */
 /* Starts a planned attempt by locking one group alone. False: it locks all groups at once. */
 bool transaction_lock_stalled_first(struct transaction *t);
@@ -211,8 +214,8 @@ void txn_trace_drop(struct transaction *t); /* the node ends: nobody gets a repl
 /* A command of this full name is asked of a part. What it returns is for _answered; 0: not noted.
  */
 uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *name);
-void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part, struct parsed_reply result,
-                        struct bytes report);
+void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part,
+                        struct parsed_reply result, struct bytes report);
 void txn_trace_eval_begin(struct transaction *t);
 void txn_trace_eval_end(struct transaction *t, const char *outcome);
 /* The request has its reply, which leaves once all is over. */

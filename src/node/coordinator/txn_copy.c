@@ -1,10 +1,10 @@
-/* A large object on its way to another slot (redis/internal/staged_copy.h): some rows are read at one leader and
- * staged at the other, then the next. The transaction's machine knows nothing of it: for that this
- * is one long evaluation. */
+/* A large object on its way to another slot (redis/internal/staged_copy.h): some rows are read at
+ * one leader and staged at the other, then the next. The transaction's machine knows nothing of it:
+ * for that this is one long evaluation. */
 #include "node/coordinator/txn_coordinator.h"
 #include "redis/internal/staged_copy.h"
 
-#define TRIES_MAX  3           /* that have all the time which they need */
+#define TRIES_MAX       3           /* that have all the time which they need */
 #define KEEPALIVE_EVERY (3000 * MS) /* leaders let go of what nobody asks about */
 
 /* False: the transaction has ended meanwhile, or ends of this. */
@@ -12,7 +12,8 @@ static bool may_continue(struct transaction *t, struct parsed_reply result)
 {
     if (t->over || t->machine.phase != TXN_EVALUATING || !t->r) return false;
     if (result.status == REPLY_STATUS_OK) return true;
-    if (reply_is_retryable(result) || result.status == REPLY_STATUS_TXNLOST || result.status == REPLY_STATUS_UNKNOWN)
+    if (reply_is_retryable(result) || result.status == REPLY_STATUS_TXNLOST ||
+        result.status == REPLY_STATUS_UNKNOWN)
         return transaction_retry(t), false;
     buf_clear(&t->reply);
     reply_errorf(&(struct reply){&t->reply, t->r->version}, "%.*s", (int)result.bytes.size,

@@ -17,18 +17,18 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define ROWS_MAX          (128u << 20) /* bytes that a transaction may read */
-#define WRITES_MAX        (256u << 20) /* ... or write */
-#define RECORD_SPARE      8192         /* of a Prepared record, besides effects and locks */
-#define FETCHES_MAX       100000u
-#define SCRIPT_EVAL_TIME_FACTOR 4            /* times lua-time-limit: of all evaluations of a command */
-#define EVAL_TIME_MAX        (10000 * MS) /* ... that comes to no keys but those that it names */
-#define PREFETCH_AFTER        4            /* rows of a collection: then twice as many come at once */
-#define PREFETCH_DOUBLINGS_MAX          12           /* times */
-#define PREFETCH_BYTES_MAX        (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
-#define SCAN_PARALLEL_GROUPS_MAX      64                 /* groups, of a MiB each at most */
-#define GUESS_AFTER       4   /* keys that a script has used: who needs few gets just those */
-#define GUESS_FACTOR       16u /* as many locks may be asked for, on a guess (script/key_discovery.c) */
+#define ROWS_MAX                 (128u << 20) /* bytes that a transaction may read */
+#define WRITES_MAX               (256u << 20) /* ... or write */
+#define RECORD_SPARE             8192         /* of a Prepared record, besides effects and locks */
+#define FETCHES_MAX              100000u
+#define SCRIPT_EVAL_TIME_FACTOR  4 /* times lua-time-limit: of all evaluations of a command */
+#define EVAL_TIME_MAX            (10000 * MS) /* ... that comes to no keys but those that it names */
+#define PREFETCH_AFTER           4  /* rows of a collection: then twice as many come at once */
+#define PREFETCH_DOUBLINGS_MAX   12 /* times */
+#define PREFETCH_BYTES_MAX       (ROWS_MAX / 4 * 3) /* what is left is for rows that are really read */
+#define SCAN_PARALLEL_GROUPS_MAX 64                 /* groups, of a MiB each at most */
+#define GUESS_AFTER              4 /* keys that a script has used: who needs few gets just those */
+#define GUESS_FACTOR             16u /* as many locks may be asked for, on a guess (script/key_discovery.c) */
 
 /* A key that was only to be read is written to: it has expired, and whoever meets it deletes it.
  * Looks at the effects from `from` on. UINT32_MAX: none. */
@@ -39,7 +39,8 @@ static uint32_t upgrade_locks(struct transaction *t, const struct view *v, size_
     uint32_t part = UINT32_MAX;
     while (effects_next(&r, &e) == 1) {
         bool meta = (e.op == EFFECT_PUT || e.op == EFFECT_DEL) && keys_is_meta(e.key);
-        struct txn_lock_item *item = meta ? transaction_item_of(t, keys_suffix(e.key, KEYS_META_HEAD)) : NULL;
+        struct txn_lock_item *item =
+            meta ? transaction_item_of(t, keys_suffix(e.key, KEYS_META_HEAD)) : NULL;
         if (!item || item->mode == LOCK_EXCLUSIVE || (part != UINT32_MAX && part != item->part))
             continue;
         item->mode = LOCK_EXCLUSIVE;
@@ -227,7 +228,8 @@ bool transaction_lock_round(struct transaction *t, uint64_t confirm_before)
 /* What an evaluation lacks that missed: a key's lock, or rows. */
 static void fetch_missing(struct transaction *t, const struct view *v)
 {
-    uint64_t most = SCRIPT_EVAL_TIME_FACTOR * script_engine_limits(t->node->scripts.engine)->time_ns;
+    uint64_t most =
+        SCRIPT_EVAL_TIME_FACTOR * script_engine_limits(t->node->scripts.engine)->time_ns;
     if (!t->discovers_keys) most = EVAL_TIME_MAX;
     if (t->eval_ns > most || ++t->fetches > FETCHES_MAX)
         transaction_reject_with(
@@ -238,7 +240,8 @@ static void fetch_missing(struct transaction *t, const struct view *v)
         transaction_retry(t);
     else if (t->needs_locks)
         (void)transaction_lock_round(t, 0);
-    else if (scan_txn_is_first_page(buf_bytes(&v->miss_lo)) && t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX &&
+    else if (scan_txn_is_first_page(buf_bytes(&v->miss_lo)) &&
+             t->node->group_count <= SCAN_PARALLEL_GROUPS_MAX &&
              remote_rows_bytes(t->rows) < PREFETCH_BYTES_MAX)
         fetch_first_pages(t, buf_bytes(&v->miss_lo));
     else if (staged_copy_is_request(buf_bytes(&v->miss_lo)))
@@ -271,7 +274,8 @@ static bool is_overtaken(const struct transaction *t)
         const struct request *o = a->request;
         if (o ? o->keyed && o->state != REQUEST_WAITING && !o->refused &&
                     uses_locked_slot(t, o->command, o->slot)
-              : a->evaluated_command && a->slot >= 0 && uses_locked_slot(t, a->evaluated_command, (uint16_t)a->slot))
+              : a->evaluated_command && a->slot >= 0 &&
+                    uses_locked_slot(t, a->evaluated_command, (uint16_t)a->slot))
             return true;
     }
     return false;
@@ -343,7 +347,8 @@ void transaction_run(struct transaction *t, struct view *v)
 {
     const struct request *r = t->r;
     struct reply out = {&t->reply, r->version};
-    t->nil ? idempotency_run_watch_failed(v, &r->args, &out) : command_run(r->command, v, &r->args, &out);
+    t->nil ? idempotency_run_watch_failed(v, &r->args, &out)
+           : command_run(r->command, v, &r->args, &out);
     if (t->reply.size > REPLY_MAX && !v->refused) v->refused = VIEW_REPLY_TOO_LARGE;
 }
 

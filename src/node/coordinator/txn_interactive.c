@@ -1,7 +1,7 @@
 /* BEGIN, COMMIT, ROLLBACK, SAVEPOINT: a transaction whose commands are answered one by one, each
- * seeing what those before it wrote. It is a transaction over groups like any other (txn_coordinator.c) whose
- * locks come by and by: each command locks its keys before it is evaluated, here, and all that was
- * written is committed at once by COMMIT.
+ * seeing what those before it wrote. It is a transaction over groups like any other
+ * (txn_coordinator.c) whose locks come by and by: each command locks its keys before it is
+ * evaluated, here, and all that was written is committed at once by COMMIT.
  *
  * One that ended by itself (somebody older wanted its keys, a leader changed, its time was over)
  * leaves its connection refusing commands until COMMIT or ROLLBACK, so that what a client sends
@@ -14,11 +14,11 @@
 
 #include <strings.h>
 
-#define TIMEOUT_MS     10000       /* of BEGIN without TIMEOUT */
-#define KEEPALIVE_EVERY      (3000 * MS) /* whether all is still locked; its leaders wait for longer */
-#define CONFIRM_AFTER  (500 * MS)  /* half the time after which a leader takes a reader for idle */
-#define SAVEPOINTS_MAX 1000u
-#define NAME_MAX_SIZE  64u
+#define TIMEOUT_MS      10000       /* of BEGIN without TIMEOUT */
+#define KEEPALIVE_EVERY (3000 * MS) /* whether all is still locked; its leaders wait for longer */
+#define CONFIRM_AFTER   (500 * MS)  /* half the time after which a leader takes a reader for idle */
+#define SAVEPOINTS_MAX  1000u
+#define NAME_MAX_SIZE   64u
 
 struct savepoint {
     struct bytes name;
@@ -97,8 +97,8 @@ static bool age_is_valid(struct node *n, int64_t age)
 static bool parse_begin(struct node *n, const struct cmd_args *a, struct options *o,
                         struct reply *out)
 {
-    *o =
-        (struct options){.timeout_ms = TIMEOUT_MS < n->begin_timeout_ms_max ? TIMEOUT_MS : n->begin_timeout_ms_max};
+    *o = (struct options){
+        .timeout_ms = TIMEOUT_MS < n->begin_timeout_ms_max ? TIMEOUT_MS : n->begin_timeout_ms_max};
     for (uint32_t i = 1; i < a->count; i += 2) {
         int64_t v = 0;
         bool more = i + 1 < a->count;
@@ -106,7 +106,8 @@ static bool parse_begin(struct node *n, const struct cmd_args *a, struct options
             o->read_only = true;
         } else if (more && is_word(a->v[i], "timeout")) {
             if (!bytes_to_i64(a->v[i + 1], &v) || v < 1 || v > n->begin_timeout_ms_max) {
-                reply_errorf(out, "ERR TIMEOUT is 1 to %lld ms", (long long)n->begin_timeout_ms_max);
+                reply_errorf(out, "ERR TIMEOUT is 1 to %lld ms",
+                             (long long)n->begin_timeout_ms_max);
                 return false;
             }
             o->timeout_ms = v;
@@ -213,7 +214,7 @@ bool txn_session_is_read_only(const struct client *c)
 }
 
 void txn_session_command(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct reply *out)
+                         struct reply *out)
 {
     struct session *s = c->session;
     if (reply_if_aborted(c, out)) return;
@@ -237,7 +238,8 @@ void txn_session_command(struct client *c, const struct command *cmd, const stru
 static void on_keepalive_reply(void *ctx, struct parsed_reply result)
 {
     struct transaction *t = ctx;
-    if (result.status == REPLY_STATUS_TXNLOST && transaction_idle(t)) transaction_event(t, TXN_EV_GIVE_UP, 0);
+    if (result.status == REPLY_STATUS_TXNLOST && transaction_idle(t))
+        transaction_event(t, TXN_EV_GIVE_UP, 0);
     t->in_flight--;
     transaction_free_if_over(t);
 }
@@ -260,7 +262,7 @@ static bool reply_if_no_session(struct client *c, const char *command, struct re
 }
 
 void txn_session_commit(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    struct bytes token, struct reply *out)
+                        struct bytes token, struct reply *out)
 {
     struct session *s = c->session;
     if (reply_if_no_session(c, "COMMIT", out)) return;

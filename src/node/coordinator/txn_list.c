@@ -20,8 +20,8 @@ static const char *const states[] = {
 
 void txn_put_name(struct buf *out, struct txn_id id)
 {
-    buf_printf(out, "%u.%llu.%llu", txn_node(id), (unsigned long long)(id.coordinator & INCARNATION_MASK),
-               (unsigned long long)id.seq);
+    buf_printf(out, "%u.%llu.%llu", txn_node(id),
+               (unsigned long long)(id.coordinator & INCARNATION_MASK), (unsigned long long)id.seq);
 }
 
 bool txn_get_name(struct bytes name, struct txn_id *id)
@@ -77,7 +77,9 @@ static void put_head(struct reply *out, struct txn_id id, const char *role, cons
 static void put_coordinated(const struct transaction *t, struct reply *out)
 {
     const struct node *n = t->node;
-    const struct client *c = t->session ? txn_session_client(t->session) : t->r ? t->r->client : NULL;
+    const struct client *c = t->session ? txn_session_client(t->session)
+                             : t->r     ? t->r->client
+                                        : NULL;
     put_head(out, t->id, "coordinator", txn_phase_name(t), (n->now - t->began_at) / MS, c,
              t->parts);
     for (uint32_t i = 0; i < t->parts; i++) reply_i64(out, t->part[i].group);

@@ -159,10 +159,10 @@ static void add_key(void *ctx, struct bytes key)
         items_reserve(t);
         memmove(&t->item[i + 1], &t->item[i], (t->items++ - i) * sizeof *t->item);
         t->item[i] = (struct txn_lock_item){.key = bytes_of(mem_dup(key.data, key.size), key.size),
-                                   .mode = (uint8_t)p->mode,
-                                   .part = UINT32_MAX,
-                                   .round = t->round,
-                                   .owned = true};
+                                            .mode = (uint8_t)p->mode,
+                                            .part = UINT32_MAX,
+                                            .round = t->round,
+                                            .owned = true};
     } else if (t->item[i].mode < p->mode) {
         t->item[i].mode = (uint8_t)p->mode;
         t->item[i].round = t->round;
@@ -228,12 +228,12 @@ void transaction_plan_token(struct transaction *t)
 {
     struct bytes row = buf_bytes(&t->token);
     items_reserve(t);
-    t->item[t->items++] =
-        (struct txn_lock_item){.key = bytes_of(mem_dup(row.data, row.size), row.size),
-                      .mode = LOCK_RECORD,
-                      .part = transaction_plan_group(t, t->node->slot_group[be16_get(row.data)]),
-                      .round = t->round,
-                      .owned = true};
+    t->item[t->items++] = (struct txn_lock_item){
+        .key = bytes_of(mem_dup(row.data, row.size), row.size),
+        .mode = LOCK_RECORD,
+        .part = transaction_plan_group(t, t->node->slot_group[be16_get(row.data)]),
+        .round = t->round,
+        .owned = true};
 }
 
 static void put_item(struct transaction *t, const struct txn_lock_item *item)

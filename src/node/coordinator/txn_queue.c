@@ -3,17 +3,17 @@
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
-#define KEYS_MAX        1024u /* per transaction; further keys are not queued for */
-#define DEFERRALS_MAX   3u    /* restarts of one request for undeclared keys */
-#define SMOOTHING       32    /* samples in the moving average of service_ns */
-#define OUTLIER_FACTOR  4u
-#define RUN_TIME_MIN    (50 * MS) /* a transaction starts only with this much time left, */
-#define RUN_TIME_MAX    (3000 * MS)
-#define RUN_TIME_SERVICE_TIMES  8u          /* ... plus this many service times */
-#define BLOCKED_AFTER   (250 * MS)  /* of waiting for a lock */
-#define PASS_ON_AFTER   (1000 * MS) /* without progress: a key that may be free changes owner */
-#define STALLED_AFTER   (3000 * MS) /* without progress: the cause is a lock, not the load */
-#define ABANDONED_AFTER (1000 * MS) /* in the queue: a closed connection is a client's timeout */
+#define KEYS_MAX               1024u /* per transaction; further keys are not queued for */
+#define DEFERRALS_MAX          3u    /* restarts of one request for undeclared keys */
+#define SMOOTHING              32    /* samples in the moving average of service_ns */
+#define OUTLIER_FACTOR         4u
+#define RUN_TIME_MIN           (50 * MS) /* a transaction starts only with this much time left, */
+#define RUN_TIME_MAX           (3000 * MS)
+#define RUN_TIME_SERVICE_TIMES 8u         /* ... plus this many service times */
+#define BLOCKED_AFTER          (250 * MS) /* of waiting for a lock */
+#define PASS_ON_AFTER          (1000 * MS) /* without progress: a key that may be free changes owner */
+#define STALLED_AFTER          (3000 * MS) /* without progress: the cause is a lock, not the load */
+#define ABANDONED_AFTER        (1000 * MS) /* in the queue: a closed connection is a client's timeout */
 /* A refusal is sent no sooner than this fraction of the longest wait after the request arrived.
  * Clients that retry at once would otherwise spend the node's CPU on refusals. */
 #define REFUSAL_DELAY_DIVISOR 3u
@@ -293,7 +293,8 @@ void txn_queue_leave(struct transaction *t)
 {
     struct queue_entry *e = t->queued;
     if (!e) return;
-    bool progress = e->state == ENTRY_RUNNING && t->node->now < t->deadline && t->r && !t->r->abandoned;
+    bool progress =
+        e->state == ENTRY_RUNNING && t->node->now < t->deadline && t->r && !t->r->abandoned;
     if (e->queue) unlink_waiter(e);
     release_all(e, progress);
     mem_free(e->key);

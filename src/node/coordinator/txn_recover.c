@@ -5,9 +5,10 @@
 #include "base/mem.h"
 #include "redis/internal/participant.h"
 
-#define LOST_AFTER  (300 * MS)   /* what a coordinator left that is not there any more */
-#define OPEN_TIMEOUT  (15000 * MS) /* ... that is: longer than it tries itself (txn_coordinator.c) */
-#define IN_DOUBT_AFTER (3000 * MS)  /* what a coordinator that is there does not go on with */
+#define LOST_AFTER   (300 * MS)    /* what a coordinator left that is not there any more */
+#define OPEN_TIMEOUT (15000 * MS)  /* ... that is: longer than it tries itself (txn_coordinator.c) \
+                                    */
+#define IN_DOUBT_AFTER (3000 * MS) /* what a coordinator that is there does not go on with */
 
 bool txn_coordinator_is_lost(struct node *n, struct txn_id id)
 {
@@ -34,14 +35,14 @@ static struct txn_recovery *recovery_new(struct group *g, struct txn_id id)
     return e;
 }
 
-static void send_step(struct node *n, uint32_t group, const char *name, struct txn_id id, int commit,
-                router_done_fn *done, void *ctx)
+static void send_step(struct node *n, uint32_t group, const char *name, struct txn_id id,
+                      int commit, router_done_fn *done, void *ctx)
 {
     struct buf text = {0}, number = {0};
     txn_put_id(&text, id);
     buf_u64(&number, commit > 0);
     router_send_args(n, group, name, (struct bytes[]){buf_bytes(&text), buf_bytes(&number)},
-             commit < 0 ? 1 : 2, done, ctx);
+                     commit < 0 ? 1 : 2, done, ctx);
     buf_deinit(&text), buf_deinit(&number);
 }
 

@@ -1,7 +1,7 @@
 /* A transaction must not keep keys locked in healthy groups while it waits for one group that does
- * not answer, because that group has no leader or a key stays locked there (docs/internals/two-phase-commit.md, "Waiting
- * for locks"). The coordinator aborts such an attempt. This is allowed only before PREPARE or APPLY
- * is sent (guard G2).
+ * not answer, because that group has no leader or a key stays locked there
+ * (docs/internals/two-phase-commit.md, "Waiting for locks"). The coordinator aborts such an
+ * attempt. This is allowed only before PREPARE or APPLY is sent (guard G2).
  *
  * A command, EXEC or script is retried with its old age. The next attempt locks the group that
  * stalled it first, holding nothing meanwhile, and the other groups afterwards.
@@ -13,7 +13,7 @@
 
 #include <inttypes.h>
 
-#define STALL_TIMEOUT      (250 * MS)  /* of a first attempt; four times as long after each stall */
+#define STALL_TIMEOUT (250 * MS)  /* of a first attempt; four times as long after each stall */
 #define STALLS_MAX    3           /* by then the patience exceeds the deadline */
 #define PROBE_TIMEOUT (1000 * MS) /* longer than a failover */
 
@@ -23,7 +23,8 @@
 static bool may_stall(const struct transaction *t)
 {
     uint8_t phase = t->machine.phase;
-    bool waits = phase == TXN_LOCKING || phase == TXN_VALIDATING_WRITERS || phase == TXN_VALIDATING_READERS;
+    bool waits =
+        phase == TXN_LOCKING || phase == TXN_VALIDATING_WRITERS || phase == TXN_VALIDATING_READERS;
     return waits && t->stall.locked_since && !t->over && !MUTANT(MUTANT_LOCK_STALLED_KEEPS_LOCKS);
 }
 
@@ -31,7 +32,8 @@ static bool may_stall(const struct transaction *t)
 static uint64_t part_due(const struct transaction *t, const struct txn_participant *p)
 {
     const struct txn_stall *s = &t->stall;
-    if (t->view) return (p->requested_at > s->probed_at ? p->requested_at : s->probed_at) + STALL_TIMEOUT;
+    if (t->view)
+        return (p->requested_at > s->probed_at ? p->requested_at : s->probed_at) + STALL_TIMEOUT;
     uint64_t worked = p->requested_at > s->locked_since ? p->requested_at - s->locked_since : 0;
     return p->requested_at + (STALL_TIMEOUT << 2 * s->count) + worked;
 }
@@ -47,8 +49,8 @@ static uint32_t slowest_part(const struct transaction *t)
 {
     uint32_t slowest = 0;
     for (uint32_t i = 1; i < t->parts; i++)
-        if (t->state[i].outstanding &&
-            (!t->state[slowest].outstanding || t->part[i].requested_at < t->part[slowest].requested_at))
+        if (t->state[i].outstanding && (!t->state[slowest].outstanding ||
+                                        t->part[i].requested_at < t->part[slowest].requested_at))
             slowest = i;
     return slowest;
 }
@@ -104,9 +106,9 @@ static void probe(struct transaction *t)
     for (uint32_t i = 0; i < t->parts && may_stall(t); i++) {
         if (!t->state[i].outstanding) continue;
         t->in_flight++, t->stall.probes++;
-        router_send(
-            t->node, t->part[i].group,
-            &(struct router_command){"synod|state", &arg, 1, on_probe_reply, t, .timeout_ns = PROBE_TIMEOUT});
+        router_send(t->node, t->part[i].group,
+                    &(struct router_command){"synod|state", &arg, 1, on_probe_reply, t,
+                                             .timeout_ns = PROBE_TIMEOUT});
     }
     buf_deinit(&id);
 }
@@ -146,7 +148,9 @@ static void find_unreachable(struct transaction *t)
     struct node *n = t->node;
     for (uint32_t i = 0; i < t->parts && t->parts > 1 && !t->stall.locks_first; i++) {
         const struct group *g = group_find(n, t->part[i].group);
-        if (!g || node_is_reachable(n, group_leader_node(g)) || MUTANT(MUTANT_LOCK_STALLED_KEEPS_LOCKS)) continue;
+        if (!g || node_is_reachable(n, group_leader_node(g)) ||
+            MUTANT(MUTANT_LOCK_STALLED_KEEPS_LOCKS))
+            continue;
         t->stall.locks_first = true;
         t->stall.group = g->id;
     }

@@ -1,6 +1,7 @@
 /* TXN STATUS id: what the leaders of all groups, and this node if it coordinates it, know of one
- * transaction over groups. Each group is asked for itself (redis/internal/participant.h, STATE); who does not answer
- * within ASK_TIME is named, for a group without a leader is just where a transaction hangs. */
+ * transaction over groups. Each group is asked for itself (redis/internal/participant.h, STATE);
+ * who does not answer within ASK_TIME is named, for a group without a leader is just where a
+ * transaction hangs. */
 #include "base/mem.h"
 #include "node/coordinator/txn_coordinator.h"
 
@@ -19,8 +20,8 @@ struct status_query {
     struct request *r;
     struct txn_id id;
     uint32_t in_flight;
-    uint64_t start;      /* 0: not known */
-    struct buf groups;   /* that take part, by the record of one of them: u32 each */
+    uint64_t start;            /* 0: not known */
+    struct buf groups;         /* that take part, by the record of one of them: u32 each */
     struct group_state *found; /* those that have it, and those that are silent */
     uint32_t count;
     uint32_t states[LOCK_DECIDED + 1], no_reply;
@@ -79,8 +80,8 @@ static const char *note_of(const struct status_query *q, const struct transactio
         return lost ? "its coordinator is gone: the locks are let go of"
                     : "it has keys locked, or waits for them; nothing is decided";
     return q->no_reply ? "no group that answers knows of it; those that are silent may"
-                     : "finished everywhere, committed or not, or there never was one; one that "
-                       "still waits for its first lock is known to its coordinator alone";
+                       : "finished everywhere, committed or not, or there never was one; one that "
+                         "still waits for its first lock is known to its coordinator alone";
 }
 
 static void put_groups(const struct status_query *q, struct reply *out)
@@ -167,12 +168,12 @@ static void query_group(struct status_query *q, uint32_t group)
     q->in_flight++;
     txn_put_id(&id, q->id);
     router_send(q->node, group,
-               &(struct router_command){.name = "synod|state",
-                              .arg = &(struct bytes){id.data, id.size},
-                              .count = 1,
-                              .done = on_reply,
-                              .ctx = a,
-                              .timeout_ns = QUERY_TIMEOUT});
+                &(struct router_command){.name = "synod|state",
+                                         .arg = &(struct bytes){id.data, id.size},
+                                         .count = 1,
+                                         .done = on_reply,
+                                         .ctx = a,
+                                         .timeout_ns = QUERY_TIMEOUT});
     buf_deinit(&id);
 }
 
@@ -186,7 +187,8 @@ void txn_status(struct client *c, const struct command *cmd, const struct cmd_ar
         return;
     }
     struct status_query *q = mem_zalloc(sizeof *q);
-    *q = (struct status_query){.node = n, .id = id, .in_flight = 1, .r = request_new_parent(c, cmd, a)};
+    *q = (struct status_query){
+        .node = n, .id = id, .in_flight = 1, .r = request_new_parent(c, cmd, a)};
     q->r->children = 1; /* it has its own end */
     q->found = mem_zalloc(n->group_count * sizeof *q->found);
     for (uint32_t i = 0; i < n->group_count; i++)

@@ -18,10 +18,10 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#define STEPS_MAX  256
-#define TRACE_WAIT (2000 * MS)
-#define OUTCOME_BYTES    88  /* bytes */
-#define REPORT_BYTES     256 /* bytes */
+#define STEPS_MAX     256
+#define TRACE_WAIT    (2000 * MS)
+#define OUTCOME_BYTES 88  /* bytes */
+#define REPORT_BYTES  256 /* bytes */
 
 struct step {
     char phase[12];
@@ -162,7 +162,7 @@ uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *nam
 }
 
 static const char *describe_result(const struct transaction *t, uint32_t part, const char *phase,
-                       struct parsed_reply result)
+                                   struct parsed_reply result)
 {
     bool nil = result.type == REPLY_TYPE_NIL;
     bool wrote = t->machine.commits && t->state[part].writes;
@@ -174,13 +174,13 @@ static const char *describe_result(const struct transaction *t, uint32_t part, c
     case 'A': return "committed and applied";
     case 'D':
         return reply_is_integer(result, 1) ? "committed: this group is the anchor"
-                                  : "there is no such transaction (any more)";
+                                           : "there is no such transaction (any more)";
     default: return wrote ? "applied" : "let go";
     }
 }
 
-void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part, struct parsed_reply result,
-                        struct bytes report)
+void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part,
+                        struct parsed_reply result, struct bytes report)
 {
     struct step *s = &t->trace->step[step - 1];
     const struct group *g = group_find(t->node, s->group);

@@ -16,16 +16,16 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define CLOCK_STEP_MS  1000  /* less is no jump: the clock is being set right, or drifts */
+#define CLOCK_STEP_MS         1000  /* less is no jump: the clock is being set right, or drifts */
 #define CLOCK_JUMP_CONFIRM_MS 60000 /* a jump that lasts so long is believed */
-#define CLOCK_SKEW_MAX_MS 3000
+#define CLOCK_SKEW_MAX_MS     3000
 
 struct clock {
-    int64_t offset_ms; /* believed */
-    int64_t jump_offset_ms;  /* as the wall clock has it since it jumped, */
-    int64_t jumped_at_ms;  /* ... at this time since boot */
+    int64_t offset_ms;      /* believed */
+    int64_t jump_offset_ms; /* as the wall clock has it since it jumped, */
+    int64_t jumped_at_ms;   /* ... at this time since boot */
     bool jumped;
-    bool has_median;       /* others were heard: */
+    bool has_median;          /* others were heard: */
     int64_t median_offset_ms; /* the majority's offset */
 };
 

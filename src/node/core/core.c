@@ -80,7 +80,8 @@ bool node_has_peers(const struct node *n)
 bool peer_accepts_leadership(const struct node *n, uint16_t other)
 {
     const struct peer *p = n->peers[other];
-    return p && !p->report.slow_wal && !p->report.partitioned && !p->report.disk_full && !p->report.stopping;
+    return p && !p->report.slow_wal && !p->report.partitioned && !p->report.disk_full &&
+           !p->report.stopping;
 }
 
 int64_t txn_age_ms(const struct node *n, uint64_t start)

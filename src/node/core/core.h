@@ -18,8 +18,8 @@
 #include "ring/ring.h"
 #include "store/wal.h"
 
-#define MS          1000000ull /* ns */
-#define TICK        (10 * MS)  /* how exactly a node and its groups keep their times */
+#define MS                    1000000ull /* ns */
+#define TICK                  (10 * MS)  /* how exactly a node and its groups keep their times */
 #define MEMTABLE_STALL_FACTOR 8          /* times memory_bytes: then writes wait for flushing */
 
 #define INVALIDATE_ALL UINT64_MAX
@@ -32,7 +32,7 @@ struct node {
     struct node_config config;
     struct identity identity;
     struct identity_write *identity_write; /* it is being written */
-    bool identity_dirty;        /* ... and has changed since */
+    bool identity_dirty;                   /* ... and has changed since */
     struct trace trace;
     char listen[64], peer_address[64], http[64], zone[32];
     char run_id[41];
@@ -40,39 +40,39 @@ struct node {
     struct wal *wal;
     uint64_t wal_end_at_open; /* when it was opened */
     struct lease_table leases;
-    bool active;   /* founded, and paxos started */
-    bool dead;          /* fatal was called */
-    bool started;       /* node_new succeeded */
+    bool active;            /* founded, and paxos started */
+    bool dead;              /* fatal was called */
+    bool started;           /* node_new succeeded */
     bool restart_requested; /* the store is to be opened anew */
     bool stopping, shutdown_requested;
     struct shutdown_state shutdown;
     uint64_t started_at;
     int64_t started_ms;
 
-    struct group **group;  /* [id]; none is NULL below group_count */
-    struct group *ready_groups;   /* those with something to do at the end of this turn */
+    struct group **group;        /* [id]; none is NULL below group_count */
+    struct group *ready_groups;  /* those with something to do at the end of this turn */
     struct list batching_groups; /* those whose batch waits for the end of the log's write */
     struct peer_liveness peer_liveness[NODE_NODES_MAX + 1]; /* [id], at the last look */
-    uint32_t campaigning, campaigns_started;     /* groups that do; since the last look */
-    uint32_t state_round;                      /* of telling peers how far groups are */
-    uint64_t reported_keys, reported_leads;            /* what the groups add up to, as last told */
+    uint32_t campaigning, campaigns_started; /* groups that do; since the last look */
+    uint32_t state_round;                    /* of telling peers how far groups are */
+    uint64_t reported_keys, reported_leads;  /* what the groups add up to, as last told */
     uint32_t group_count, group_capacity;
     uint32_t *slot_group; /* slot -> group */
 
     struct ring_settings ring;                      /* of the map as known here */
     struct ring_node ring_node[RING_NODES_MAX + 1]; /* [id] */
     bool ring_known;                                /* a map of this cluster is known */
-    bool ring_dirty;                              /* the copy on disk is older */
+    bool ring_dirty;                                /* the copy on disk is older */
     struct ring_save *ring_saving;                  /* it is being written */
     bool ring_request_pending; /* something of this node's is under way to group 0 */
     uint64_t ring_next_at, placement_driver_at;
     struct placement_driver *placement_driver;
-    struct joining *joining; /* before this node is one of a cluster */
-    struct list join_requests;      /* newcomers that asked this node and wait (join.c) */
+    struct joining *joining;   /* before this node is one of a cluster */
+    struct list join_requests; /* newcomers that asked this node and wait (join.c) */
     uint32_t sending_count, installing_count;
 
     struct peer *peers[NODE_NODES_MAX + 1]; /* [id]; own id and unknown ones: NULL */
-    uint16_t node_id_max;                      /* no node id above it is known */
+    uint16_t node_id_max;                   /* no node id above it is known */
     struct io_listener *client_listener, *peer_listener, *tls_listener, *http_listener;
     struct list http_clients; /* at the HTTP port (http.c) */
     struct node_host_info host_info;
@@ -88,44 +88,45 @@ struct node {
     uint32_t iteration_commands; /* of clients, in this turn */
     struct {
         int64_t left_ns; /* ns, */
-        uint64_t at;  /* ... at this time */
+        uint64_t at;     /* ... at this time */
         struct list clients_with_replies;
-    } slice;             /* time_slice.c */
+    } slice;                  /* time_slice.c */
     uint64_t clients_tick_at; /* when to look at them again (clients_look) */
     uint64_t client_id, request_id;
-    struct map requests_by_id; /* forwarded ones: id -> request */
-    struct list credit_waiters;         /* ... that wait for room for their replies (flow_control.c) */
+    struct map requests_by_id;  /* forwarded ones: id -> request */
+    struct list credit_waiters; /* ... that wait for room for their replies (flow_control.c) */
     uint32_t blocked_count;
-    struct map order_heads;    /* of peers: asker and group -> the first request that waits */
-    size_t reply_bytes_needed;    /* bytes, of the reply for which there was no room (seat_run) */
-    struct timer deadline_timer; /* of requests: the first of them, */
-    uint64_t deadlines_checked_at;  /* when they were last looked at */
-    struct list requests;   /* all but */
-    struct list parked_requests;    /* ... those without a deadline (blocked.c) */
+    struct map order_heads;        /* of peers: asker and group -> the first request that waits */
+    size_t reply_bytes_needed;     /* bytes, of the reply for which there was no room (seat_run) */
+    struct timer deadline_timer;   /* of requests: the first of them, */
+    uint64_t deadlines_checked_at; /* when they were last looked at */
+    struct list requests;          /* all but */
+    struct list parked_requests;   /* ... those without a deadline (blocked.c) */
     uint32_t request_count;
     struct list spare_requests;
     uint32_t spare_count;
-    struct list learns; /* reads of the log for peers that lag (group.c) */
+    struct list learns;             /* reads of the log for peers that lag (group.c) */
     struct list evaluated_requests; /* evaluated for peers, hold not yet ready */
     struct buf scratch, scratch2;
 
-    uint64_t now;         /* of this turn, or of the handler under way */
+    uint64_t now;             /* of this turn, or of the handler under way */
     struct timer_heap timers; /* of all that waits for a time */
-    struct timer tick_timer;    /* the node's own (node_due) */
+    struct timer tick_timer;  /* the node's own (node_due) */
     uint64_t ticked_at;
-    bool had_event;       /* something has happened since the last turn */
+    bool had_event;             /* something has happened since the last turn */
     uint64_t last_iteration_at; /* the last turn; only a planted bug looks at it */
     struct clock clock;
     int64_t wall_ms; /* time of day by it */
     struct prng random;
     uint64_t leader_epoch; /* rises whenever any group's leader changes, as far as known here */
-    uint64_t terms_ended;   /* leaderships of this node */
+    uint64_t terms_ended;  /* leaderships of this node */
     uint64_t heartbeat_at, state_at, wal_probe_at, leader_balance_at, flush_check_at;
-    uint64_t applied_bytes, applied_bytes_at_check; /* of entries' values; when memory was last looked at */
-    bool wal_full;                       /* refuse writes that need room */
-    bool wal_blocked;                      /* nothing can be written at all: accept nothing */
-    bool memtables_over_limit;                    /* more than is to be kept: a flush is due, or under way */
-    bool write_stall;                    /* flushing does not keep up: writes wait */
+    uint64_t applied_bytes,
+        applied_bytes_at_check; /* of entries' values; when memory was last looked at */
+    bool wal_full;              /* refuse writes that need room */
+    bool wal_blocked;           /* nothing can be written at all: accept nothing */
+    bool memtables_over_limit;  /* more than is to be kept: a flush is due, or under way */
+    bool write_stall;           /* flushing does not keep up: writes wait */
     uint64_t engine_bytes, engine_bytes_at; /* on the disk, as of a second ago at most */
     uint64_t reclaim_at;                    /* when to flush and merge next on a full disk */
     struct io_work reclaim;
@@ -134,14 +135,14 @@ struct node {
     bool replies_ready; /* something was applied or confirmed since replies were last released */
 
     struct handshake_state handshake;
-    struct pubsub_bus *pubsub;               /* who has subscribed to what (pubsub_bus.c), */
+    struct pubsub_bus *pubsub;          /* who has subscribed to what (pubsub_bus.c), */
     const struct audience *subscribers; /* ... as commands see it */
-    struct buf messages;              /* of commands that are done, in this turn */
-    uint64_t pubsub_round;                  /* of what other nodes are told of both (pubsub_bus.c) */
-    struct {                         /* for clients that cache (frontend/tracking.c) */
-        bool enabled;                 /* there are some, at any node */
+    struct buf messages;                /* of commands that are done, in this turn */
+    uint64_t pubsub_round;              /* of what other nodes are told of both (pubsub_bus.c) */
+    struct {                            /* for clients that cache (frontend/tracking.c) */
+        bool enabled;                   /* there are some, at any node */
         struct buf keys; /* written here in this turn: who wrote:8, key (blob); or STALE_ALL:8 */
-        uint64_t acked_round;   /* their nodes have all up to this round */
+        uint64_t acked_round; /* their nodes have all up to this round */
     } invalidation;
     struct tracking *tracking;
     struct access access;
@@ -155,33 +156,39 @@ struct node {
     struct slow_entry slow[SLOW_ENTRIES];
     uint64_t slow_count, slow_id, slow_max;
     int64_t slow_micros;
-    uint64_t pause_until;  /* CLIENT PAUSE: until then clients' commands wait, */
-    bool pause_all;       /* ... reads too */
-    uint32_t deferred_clients;   /* clients that do */
+    uint64_t pause_until;         /* CLIENT PAUSE: until then clients' commands wait, */
+    bool pause_all;               /* ... reads too */
+    uint32_t deferred_clients;    /* clients that do */
     uint64_t idle_timeout_ns;     /* clients that say nothing for so long are closed; 0: none */
-    char **ignored_settings;          /* settings without effect (config.c); NULL: as they were */
+    char **ignored_settings;      /* settings without effect (config.c); NULL: as they were */
     int64_t begin_timeout_ms_max; /* BEGIN: the longest TIMEOUT that a client may ask for */
     struct {
-        uint64_t peer_liveness, allocated_bytes, at; /* resident bytes and mem_taken at the last look; the next one */
-        uint64_t credit_bytes; /* bytes of large replies that leaders were told to send (flow_control.c) */
-        struct list clients_with_replies[2], waiting_with_locks; /* budget_work: by io_work.asked; those that have locks */
+        uint64_t peer_liveness, allocated_bytes,
+            at;                /* resident bytes and mem_taken at the last look; the next one */
+        uint64_t credit_bytes; /* bytes of large replies that leaders were told to send
+                                  (flow_control.c) */
+        struct list clients_with_replies[2],
+            waiting_with_locks; /* budget_work: by io_work.asked; those that have locks */
         bool prefer_lock_holders;
         uint32_t running[2];
     } memory;           /* memory_budget.c */
     struct list traces; /* TRACE commands under way (trace.c) */
     struct scripts scripts;
-    const struct local_handler **server_commands; /* [command_index]: who answers it, if this node does */
+    const struct local_handler *
+        *server_commands; /* [command_index]: who answers it, if this node does */
     struct scrub *scrub;
     struct expiry *expiry;
     struct shadows *shadows;
     struct txn_gc *txn_gc; /* that are over everywhere (txn_gc.c) */
-    struct list txns;    /* transactions over groups that clients of this node wait for (txn_coordinator.c) */
+    struct list
+        txns; /* transactions over groups that clients of this node wait for (txn_coordinator.c) */
     struct list db_snapshots;    /* that are being made here (db_snapshot.c) */
-    struct list snapshot_opens;   /* of snapshots: streams that wait until they may be read (snapshot_pin.c) */
-    struct list snapshot_scans;   /* SNAPSHOT SCAN under way (snapshot.c) */
+    struct list snapshot_opens;  /* of snapshots: streams that wait until they may be read
+                                    (snapshot_pin.c) */
+    struct list snapshot_scans;  /* SNAPSHOT SCAN under way (snapshot.c) */
     struct list setting_changes; /* changes of the map that clients wait for (cluster_config.c) */
-    struct list restores; /* payloads of RESTORE that are being read (restore.c) */
-    struct tasks *tasks; /* attempts of jobs' tasks here (task.c) */
+    struct list restores;        /* payloads of RESTORE that are being read (restore.c) */
+    struct tasks *tasks;         /* attempts of jobs' tasks here (task.c) */
     uint32_t pin_count;
     struct snapshot_poll snapshot_poll;
     struct jobs *jobs; /* that are owned here, and what is asked about jobs (internal.h) */
@@ -265,16 +272,17 @@ void node_fatal(struct node *n, const char *format, ...) __attribute__((format(p
 /* Ends it too, and the next start goes on by itself. */
 void node_restart(struct node *n, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void node_begin_event(struct node *n); /* at the start of each handler: clock and trace */
-bool node_is_reachable(struct node *n, uint16_t id);     /* lately */
-uint16_t node_replacement(const struct node *n, uint16_t id); /* who has its address now; 0: nobody */
-bool node_has_peers(const struct node *n);            /* of more nodes than this one */
+bool node_is_reachable(struct node *n, uint16_t id); /* lately */
+uint16_t node_replacement(const struct node *n,
+                          uint16_t id);    /* who has its address now; 0: nobody */
+bool node_has_peers(const struct node *n); /* of more nodes than this one */
 static inline bool node_is_member(const struct node *n,
-                              uint16_t id) /* a node that is, or was not removed */
+                                  uint16_t id) /* a node that is, or was not removed */
 {
     return n->ring_node[id].id && n->ring_node[id].state != RING_NODE_REMOVED;
 }
 bool peer_accepts_leadership(const struct node *n, uint16_t other); /* as far as it says */
-int64_t txn_age_ms(const struct node *n, uint64_t start);      /* since its first try began */
+int64_t txn_age_ms(const struct node *n, uint64_t start);           /* since its first try began */
 const char *node_client_address(const struct node *n, uint16_t id);
 
 #endif

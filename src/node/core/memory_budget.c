@@ -1,11 +1,11 @@
 #include "node/core/memory_budget.h"
 #include "base/mem.h"
 
-#define CHECK_INTERVAL (10 * MS)
-#define REFRESH_DIVISOR  64 /* of the budget, taken since the last look */
-#define INPUT_BACKLOG_DIVISOR  8  /* of the budget, for requests behind replies that nobody reads */
-#define RESERVE_DIVISOR 4  /* of the budget, for what has begun when clients are refused */
-#define RUNNING_MAX    2  /* of budget_work, on each kind of threads */
+#define CHECK_INTERVAL        (10 * MS)
+#define REFRESH_DIVISOR       64 /* of the budget, taken since the last look */
+#define INPUT_BACKLOG_DIVISOR 8  /* of the budget, for requests behind replies that nobody reads */
+#define RESERVE_DIVISOR       4  /* of the budget, for what has begun when clients are refused */
+#define RUNNING_MAX           2  /* of budget_work, on each kind of threads */
 
 void budget_set(struct node *n, uint64_t bytes)
 {
@@ -32,8 +32,8 @@ static bool is_enforced(const struct node *n)
 void budget_refresh(struct node *n)
 {
     uint64_t taken = mem_allocated_total();
-    bool due =
-        n->now >= n->memory.at || taken - n->memory.allocated_bytes > n->config.budget_bytes / REFRESH_DIVISOR;
+    bool due = n->now >= n->memory.at ||
+               taken - n->memory.allocated_bytes > n->config.budget_bytes / REFRESH_DIVISOR;
     if (!due || !is_enforced(n)) return;
     n->memory.peer_liveness = n->config.resident_bytes(n->config.ctx, admission_limit(n));
     n->memory.allocated_bytes = taken;
@@ -44,7 +44,8 @@ bool budget_has(struct node *n, uint64_t bytes)
 {
     if (!is_enforced(n)) return true;
     budget_refresh(n);
-    return n->memory.peer_liveness + (mem_allocated_total() - n->memory.allocated_bytes) + bytes < admission_limit(n);
+    return n->memory.peer_liveness + (mem_allocated_total() - n->memory.allocated_bytes) + bytes <
+           admission_limit(n);
 }
 
 static struct list *next_waiting(struct node *n, bool for_client)
@@ -86,6 +87,8 @@ void budget_work_submit(struct node *n, struct budget_work *w)
 {
     w->node = n;
     w->outer = (struct io_work){work_run, work_done, w, .client_waiting = w->work.client_waiting};
-    list_push(w->holds_locks ? &n->memory.waiting_with_locks : &n->memory.clients_with_replies[w->work.client_waiting], &w->link);
+    list_push(w->holds_locks ? &n->memory.waiting_with_locks
+                             : &n->memory.clients_with_replies[w->work.client_waiting],
+              &w->link);
     start_waiting(n, w->work.client_waiting);
 }

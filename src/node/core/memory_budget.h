@@ -7,7 +7,7 @@
 #include "node/core/core.h"
 
 #define BUDGET_MIN (256ull << 20)
-#define ERR_MEMORY_BUDGET                                                                                \
+#define ERR_MEMORY_BUDGET                                                                          \
     "OOM this node has used up its memory budget (node-memory), mostly for replies that clients "  \
     "do not read: nothing was done; send again later"
 void budget_set(struct node *n, uint64_t bytes);
@@ -31,8 +31,8 @@ void budget_refresh(struct node *n);
  * each begins: beyond it `run` is left out, and `done` finds `starved`. */
 struct budget_work {
     struct io_work work; /* the caller's to fill in */
-    bool holds_locks; /* it is `asked`, and others wait for its keys: it takes turns with the first of
-                   those without */
+    bool holds_locks; /* it is `asked`, and others wait for its keys: it takes turns with the first
+                   of those without */
     bool over_budget;
     struct node *node;
     struct list link;

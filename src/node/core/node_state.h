@@ -11,7 +11,7 @@
 
 struct health_condition {
     uint64_t since;
-    bool failing; /* since then, or not; */
+    bool failing;   /* since then, or not; */
     bool unhealthy; /* ... long enough */
 };
 
@@ -20,7 +20,7 @@ struct health { /* of the log device, and of the links to others (health.c) */
     uint64_t check_at, full_check_at;
     uint64_t writes, write_ns; /* of the log, at the last look */
     uint64_t write_us;         /* a write took, lately */
-    uint64_t reachable_nodes;            /* other nodes */
+    uint64_t reachable_nodes;  /* other nodes */
 };
 
 struct availability { /* cluster/availability.c; times are node times in ns */
@@ -54,7 +54,7 @@ struct access { /* who may be a client (auth.c), and who looks on (audit.c) */
     } throttle[ACCESS_THROTTLE_SOURCES];
     struct rate_limit audit_rate; /* audit lines about unauthenticated clients */
     struct rate_limit http_warning_rate;
-    struct client *current_client;     /* who is at the gate; NULL: a script */
+    struct client *current_client; /* who is at the gate; NULL: a script */
     struct acl_log_entry *denials; /* ACL LOG, the newest first */
     uint64_t denial_id, denials_max;
     struct list monitors;
@@ -85,21 +85,22 @@ struct txn_queue {     /* transactions that wait for contended keys (coordinator
 struct node_stats {
     uint64_t commands, connections, rejected, forwarded, forwarded_in, evaluated, misses, entries,
         effects_bytes;
-    uint64_t offloaded, follower_reads, not_done, unknown, bad_frames, reads_lease, reads_quorum, elections,
-        learned, refused_full, refused_memory, expired, snapshots_sent, snapshots_received;
+    uint64_t offloaded, follower_reads, not_done, unknown, bad_frames, reads_lease, reads_quorum,
+        elections, learned, refused_full, refused_memory, expired, snapshots_sent,
+        snapshots_received;
     uint64_t keys_found, keys_absent; /* by commands that only read */
     uint64_t net_in, net_out;
     uint64_t expiry_prefetches;
     uint64_t denied[DENIED_AUTH + 1];
     uint64_t slow_clients_closed; /* clients that were closed for reading nothing */
     uint64_t txn_committed, txn_retried, txn_aborted; /* over groups, coordinated here */
-    uint64_t lock_conflicts;      /* attempts, in groups led here, that found a key locked */
-    uint64_t txn_stalled;         /* attempts that released their locks early (coordinator/txn_stall.c) */
+    uint64_t lock_conflicts; /* attempts, in groups led here, that found a key locked */
+    uint64_t txn_stalled; /* attempts that released their locks early (coordinator/txn_stall.c) */
     uint64_t txn_readers_aborted; /* in groups led here (replica/lock_order.c) */
     /* Requests that were not executed, by cause (router/timeout.c, coordinator/txn_queue.h). */
     uint64_t refused_overload, refused_locked, refused_no_leader, refused_timeout;
-    uint64_t db_snapshots_created, db_snapshots_aborted;      /* coordinated here; void: attempts */
-    uint64_t freeze_last_ns, freeze_max_ns; /* of groups led here, for cuts */
+    uint64_t db_snapshots_created, db_snapshots_aborted; /* coordinated here; void: attempts */
+    uint64_t freeze_last_ns, freeze_max_ns;              /* of groups led here, for cuts */
 };
 
 /* What concerns a group at rest and is no event of its own, of one other node. */
@@ -116,10 +117,10 @@ struct scripts {
     uint32_t names;
     uint64_t version;
     uint64_t requested_at, failed_at; /* when the last answer, or none, was asked for; 0: never */
-    uint64_t changed_at;          /* a client of this node changed something then, or may have */
-    uint64_t pending_since;           /* an answer is under way; 0: none */
-    struct buf text;              /* of the command that is being resolved */
-    struct rate_limit log_rate;   /* lines of redis.log() */
+    uint64_t changed_at;        /* a client of this node changed something then, or may have */
+    uint64_t pending_since;     /* an answer is under way; 0: none */
+    struct buf text;            /* of the command that is being resolved */
+    struct rate_limit log_rate; /* lines of redis.log() */
 };
 
 struct slow_entry {
@@ -129,7 +130,7 @@ struct slow_entry {
     char client[64], client_name[64];
 };
 
-#define SLOW_ENTRIES 128
+#define SLOW_ENTRIES             128
 #define COMMAND_STATS_ERRORS_MAX 32
 
 struct command_stat {
@@ -137,15 +138,15 @@ struct command_stat {
     uint64_t failed;
 };
 
-struct command_stats {                     /* since the start, or CONFIG RESETSTAT (command_stats.c) */
+struct command_stats {            /* since the start, or CONFIG RESETSTAT (command_stats.c) */
     struct command_stat *command; /* in the order of the command table; NULL: none */
     struct error_stat {
         char name[32];
         uint64_t count;
     } error[COMMAND_STATS_ERRORS_MAX];
     uint64_t errors;
-    /* Of what is led here (replica/hot_keys.c): a request until it could be evaluated; that; an entry
-     * until it was chosen. */
+    /* Of what is led here (replica/hot_keys.c): a request until it could be evaluated; that; an
+     * entry until it was chosen. */
     struct latency_histogram queue, evaluate, replicate;
     struct hot_key {
         uint64_t hash, weight;

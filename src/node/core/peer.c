@@ -87,7 +87,8 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
         struct peer *p = n->peers[to];
         out_send(p);
         wire_put_paxos(&head, group, m, shared_buf_bytes, false);
-        chunker_send(&p->out_chunker, wire_frame_order(buf_bytes(&head)), &head, values, m->entry_count);
+        chunker_send(&p->out_chunker, wire_frame_order(buf_bytes(&head)), &head, values,
+                     m->entry_count);
     }
 }
 
@@ -114,7 +115,9 @@ static void put_in_own_frame(struct peer *p, const struct wire_command *c, size_
 {
     struct buf frame = {0};
     struct bytes last = c->args.count ? c->args.v[c->args.count - 1] : (struct bytes){0};
-    struct shared_buf *held = c->shared_args && last.size > WIRE_CHUNK_BYTES ? shared_buf_slice(c->shared_args, last) : NULL;
+    struct shared_buf *held = c->shared_args && last.size > WIRE_CHUNK_BYTES
+                                  ? shared_buf_slice(c->shared_args, last)
+                                  : NULL;
     batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
     out_send(p);
     (void)buf_reserve(&frame, size - (held ? last.size : 0) + 1024); /* nearly always enough */
@@ -132,7 +135,8 @@ void peer_put_command(struct peer *p, const struct wire_command *c)
 {
     size_t size = 0;
     for (uint32_t i = 0; i < c->args.count; i++) size += c->args.v[i].size;
-    if (size > WIRE_CHUNK_BYTES || chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
+    if (size > WIRE_CHUNK_BYTES ||
+        chunker_has_queued(&p->out_chunker, wire_command_order(c->client))) {
         put_in_own_frame(p, c, size);
         return;
     }
@@ -154,7 +158,8 @@ void peers_flush(struct node *n)
         batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
         if (p->out_ready) {
-            if (p->out_frames.size > p->lazy_bytes || (p->lazy_bytes && node_due(n, p->lazy_deadline)))
+            if (p->out_frames.size > p->lazy_bytes ||
+                (p->lazy_bytes && node_due(n, p->lazy_deadline)))
                 out_send(p);
             chunker_flush(&p->out_chunker, p->out);
         }

@@ -11,13 +11,15 @@ void slice_begin(struct node *n)
 static void spend(struct node *n, uint64_t estimate_ns)
 {
     uint64_t now = io_now(n->io), took = now - (n->slice.at > n->now ? n->slice.at : n->now);
-    n->slice.left_ns -= (int64_t)(estimate_ns > took ? estimate_ns : took); /* a simulated clock stands still */
+    n->slice.left_ns -=
+        (int64_t)(estimate_ns > took ? estimate_ns : took); /* a simulated clock stands still */
     n->slice.at = now;
 }
 
 void slice_spend(struct node *n, uint64_t ns, size_t bytes)
 {
-    uint64_t most = n->config.inline_read_ns, estimate_ns = (ns < most ? ns : most) + bytes / COPY_BYTES_PER_NS;
+    uint64_t most = n->config.inline_read_ns,
+             estimate_ns = (ns < most ? ns : most) + bytes / COPY_BYTES_PER_NS;
     if (estimate_ns > slice_cheap_ns(n)) spend(n, estimate_ns);
 }
 
@@ -35,7 +37,8 @@ void slice_run_waiters(struct node *n)
 {
     if (list_empty(&n->slice.clients_with_replies)) return;
     slice_begin(n);
-    for (struct list *l; !slice_is_over(n) && !n->dead && (l = list_pop(&n->slice.clients_with_replies));) {
+    for (struct list *l;
+         !slice_is_over(n) && !n->dead && (l = list_pop(&n->slice.clients_with_replies));) {
         struct slice_waiter *w = LIST_OF(l, struct slice_waiter, link);
         w->resume(w);
     }

@@ -26,11 +26,13 @@ static void put_rule(struct bytes rule, struct buf *out)
     auth_hash(bytes_of(rule.data + 1, rule.size - 1), out);
 }
 
-static void change_users(struct local_context *l, const char *operation, const struct bytes *args, uint32_t count)
+static void change_users(struct local_context *l, const char *operation, const struct bytes *args,
+                         uint32_t count)
 {
     const struct access *a = &l->n->access;
     struct bytes *v = mem_alloc((3 + count) * sizeof *v);
-    v[0] = BYTES("users"), v[1] = a->epoch ? BYTES("") : buf_bytes(&a->row), v[2] = bytes_str(operation);
+    v[0] = BYTES("users"), v[1] = a->epoch ? BYTES("") : buf_bytes(&a->row),
+    v[2] = bytes_str(operation);
     memcpy(v + 3, args, count * sizeof *v);
     cluster_config_change(l, v, 3 + count);
     mem_free(v);
@@ -232,14 +234,15 @@ static struct acl_log_entry *log_take_or_create(struct node *n, const struct acl
 }
 
 void acl_log_add(struct node *n, struct client *c, struct bytes user, const struct denial *d,
-              const char *context)
+                 const char *context)
 {
     static const char *const reasons[] = {"", "command", "database", "key", "channel", "auth"};
     struct acl_log_key key = {reasons[d->kind], context};
     if (d->kind < DENIED_KEY)
         command_full_name(d->command, key.object);
     else
-        copy_to_string(key.object, sizeof key.object, bytes_of(d->name.data, (size_t)shown_size(d->name)));
+        copy_to_string(key.object, sizeof key.object,
+                       bytes_of(d->name.data, (size_t)shown_size(d->name)));
     copy_to_string(key.user, sizeof key.user, user);
     struct acl_log_entry *r = log_take_or_create(n, &key);
     r->older = n->access.denials, n->access.denials = r;
@@ -248,8 +251,8 @@ void acl_log_add(struct node *n, struct client *c, struct bytes user, const stru
     if (c) client_put_info(c, &r->client), r->client.size--;
     if (!n->access.denials_max) acl_log_clear(n);
     n->stats.denied[d->kind]++;
-    audit_event(n, c, "denied", (struct bytes[]){user, bytes_str(key.reason), bytes_str(key.object)},
-          3);
+    audit_event(n, c, "denied",
+                (struct bytes[]){user, bytes_str(key.reason), bytes_str(key.object)}, 3);
 }
 
 static void reply_log_entry(const struct acl_log_entry *r, int64_t now_ms, struct reply *out)

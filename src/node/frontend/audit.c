@@ -2,7 +2,7 @@
  * node's clients ask, when it has passed the gate, and never a password. */
 #include "node/frontend/server_commands.h"
 
-#define ARG_BYTES_MAX  1024u /* bytes that are shown of an argument */
+#define ARG_BYTES_MAX    1024u /* bytes that are shown of an argument */
 #define MONITOR_ARGS_MAX 1024u /* that MONITOR shows */
 
 /* `escape` stands before the two hex digits of a byte that is not printed. */
@@ -64,8 +64,8 @@ static bool is_rate_limited(struct node *n)
     return !rate_limit_admit(&n->access.audit_rate, n->now, 100 * MS, 1000);
 }
 
-void audit_event(struct node *n, const struct client *c, const char *event, const struct bytes *word,
-           uint32_t count)
+void audit_event(struct node *n, const struct client *c, const char *event,
+                 const struct bytes *word, uint32_t count)
 {
     if (!n->config.audit || ((!c || c->needs_auth) && is_rate_limited(n))) return;
     struct buf line =
@@ -92,8 +92,11 @@ static void record(struct node *n, const struct client *c, const struct user *u,
 {
     bool writes = cmd->flags & CMD_WRITE;
     bool all_args = is_administrative(cmd);
-    unsigned access = cmd->flags & CMD_SCRIPT ? ACL_ACCESS_READ_WRITE : writes ? ACL_ACCESS_WRITE : ACL_ACCESS_READ;
-    if (!all_args && !(u->audit & access && (cmd->first || cmd->flags & CMD_SCANS_KEYSPACE))) return;
+    unsigned access = cmd->flags & CMD_SCRIPT ? ACL_ACCESS_READ_WRITE
+                      : writes                ? ACL_ACCESS_WRITE
+                                              : ACL_ACCESS_READ;
+    if (!all_args && !(u->audit & access && (cmd->first || cmd->flags & CMD_SCANS_KEYSPACE)))
+        return;
     struct buf line = line_begin(n, c, u, db, all_args ? "admin" : writes ? "write" : "read");
     all_args |= cmd->flags & CMD_UNDECLARED_KEYS; /* its patterns name keys */
     for (uint32_t i = 0; i < (all_args ? a->count : cmd->parent ? 2 : 1); i++)
@@ -103,7 +106,7 @@ static void record(struct node *n, const struct client *c, const struct user *u,
 }
 
 void audit_script_command(void *node, const struct user *u, const struct command *cmd,
-                  const struct cmd_args *a, uint8_t db)
+                          const struct cmd_args *a, uint8_t db)
 {
     struct node *n = node;
     if (n->config.audit) record(n, NULL, u, db, cmd, a);
@@ -122,7 +125,8 @@ void audit_command(struct client *c, const struct command *cmd, const struct cmd
         buf_u8(&line, ' '), put_quoted(&line, acl_redact_argument(cmd, a, i), "\\x");
     buf_append_bytes(&line, BYTES("\r\n"));
     for (struct list *l = all->next; l != all; l = l->next)
-        if (l != &c->monitor) client_push_or_close(LIST_OF(l, struct client, monitor), buf_bytes(&line));
+        if (l != &c->monitor)
+            client_push_or_close(LIST_OF(l, struct client, monitor), buf_bytes(&line));
     buf_deinit(&line);
 }
 

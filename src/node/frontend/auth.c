@@ -8,7 +8,7 @@
 
 #define FAILED_AUTH_COST_NS  (100 * MS) /* a wrong password, for that address and user */
 #define FAILED_AUTH_BURST_NS (20 * FAILED_AUTH_COST_NS)
-#define OPS_BURST_NS   (100 * MS)
+#define OPS_BURST_NS         (100 * MS)
 
 void auth_hash(struct bytes password, struct buf *out)
 {
@@ -65,7 +65,8 @@ struct user *auth_implicit_user(const struct node *n, const struct io_conn *conn
 
 bool auth_protected_mode_rejects(const struct node *n, const struct io_conn *conn)
 {
-    return n->config.protected_mode && needs_no_password(default_user(n)) && !io_is_loopback(conn->peer);
+    return n->config.protected_mode && needs_no_password(default_user(n)) &&
+           !io_is_loopback(conn->peer);
 }
 
 void auth_begin(struct client *c)
@@ -95,7 +96,8 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     const char *port = strrchr(conn->peer, ':');
     if (!u) u = &a->users->unknown_user;
     if (u == &a->rescue_user && !u->hashes.size && n->config.rescue_password)
-        auth_hash(bytes_str(n->config.rescue_password), &u->hashes); /* only now: it wakes OpenSSL */
+        auth_hash(bytes_str(n->config.rescue_password),
+                  &u->hashes); /* only now: it wakes OpenSSL */
 
     struct bytes host = bytes_of(conn->peer, port ? (size_t)(port - conn->peer) : 0);
     uint64_t from = hash64(host, n->identity.disk);
@@ -108,8 +110,8 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     *until = (*until > n->now ? *until : n->now) + FAILED_AUTH_COST_NS;
     *error = "WRONGPASS invalid username-password pair or user is disabled.";
     /* A name that nobody has may be a password. */
-    acl_log_add(n, a->current_client, bytes_str(u->name), &(struct denial){DENIED_AUTH, .name = BYTES("AUTH")},
-             "toplevel");
+    acl_log_add(n, a->current_client, bytes_str(u->name),
+                &(struct denial){DENIED_AUTH, .name = BYTES("AUTH")}, "toplevel");
     return NULL;
 }
 
@@ -140,7 +142,8 @@ bool auth_rate_limit_admit(struct client *c)
     uint64_t now = c->node->now;
     if (c->needs_auth) return true;
     if (u->rate_limit_until > now + OPS_BURST_NS) return false;
-    u->rate_limit_until = (u->rate_limit_until > now ? u->rate_limit_until : now) + 1000 * MS / u->ops_max;
+    u->rate_limit_until =
+        (u->rate_limit_until > now ? u->rate_limit_until : now) + 1000 * MS / u->ops_max;
     return true;
 }
 
@@ -179,9 +182,11 @@ static bool may_stay_connected(const struct client *c, const struct user *old_us
 {
     const struct user *u = c->needs_auth ? &c->user->owner->unknown_user : c->user;
     const struct request *r = c->pipeline_blocker;
-    if ((c->session || c->tracker) && !u->unrestricted && !user_same_permissions(u, old_user)) return false;
+    if ((c->session || c->tracker) && !u->unrestricted && !user_same_permissions(u, old_user))
+        return false;
     if (c->subscriber && !may_keep_subscriptions(c, u)) return false;
-    if (r && r->command->blocks_on && user_check_command(u, r->command, &r->args, r->db).kind) return false;
+    if (r && r->command->blocks_on && user_check_command(u, r->command, &r->args, r->db).kind)
+        return false;
     return list_empty(&c->monitor) ||
            !user_check_command(u, command_named("monitor"), &(struct cmd_args){0}, c->db).kind;
 }
@@ -216,7 +221,8 @@ void auth_apply_users(struct node *n, struct bytes row)
         struct client *c = LIST_OF(l, struct client, link);
         if (c->user == &a->rescue_user) continue;
         struct user *old_user = c->user, *u = map_get(&all->by_id, old_user->id);
-        bool changes_config = c->pipeline_blocker && c->pipeline_blocker->changes_setting; /* it is told how that ended */
+        bool changes_config = c->pipeline_blocker &&
+                              c->pipeline_blocker->changes_setting; /* it is told how that ended */
         set_user(c, u ? u : &all->unknown_user, c->authenticated || changes_config);
         if (u && may_stay_connected(c, old_user)) continue;
         c->closing = true;
@@ -264,9 +270,11 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 void auth_tick(struct node *n)
 {
     struct access *a = &n->access;
-    if (a->epoch || !a->row.size || !n->ring.cluster_version || !node_every(n, &a->offer_at, 1000 * MS))
+    if (a->epoch || !a->row.size || !n->ring.cluster_version ||
+        !node_every(n, &a->offer_at, 1000 * MS))
         return;
-    ring_send_command(n, (struct bytes[]){BYTES("users"), buf_bytes(&a->row), BYTES("keep")}, 3, NULL, NULL);
+    ring_send_command(n, (struct bytes[]){BYTES("users"), buf_bytes(&a->row), BYTES("keep")}, 3,
+                      NULL, NULL);
 }
 
 void auth_deinit(struct node *n)

@@ -24,18 +24,18 @@
 #include "redis/command/blocking.h"
 #include "redis/command/notify.h"
 
-#define RETRY_DELAY_NS (20 * MS)  /* where a group could not be asked */
+#define RETRY_DELAY_NS      (20 * MS)  /* where a group could not be asked */
 #define PROBE_TIMEOUT_NS    (200 * MS) /* groups that do not answer by then have nothing */
-#define IMMEDIATE_NS     (20 * MS)  /* who gets something by then has not waited */
-#define FIRST_TRY_NS   (200 * MS) /* after this a command counts as blocked, whatever delays it */
-#define STREAM_ID_BYTES_MAX     44         /* ms-seq */
+#define IMMEDIATE_NS        (20 * MS)  /* who gets something by then has not waited */
+#define FIRST_TRY_NS        (200 * MS) /* after this a command counts as blocked, whatever delays it */
+#define STREAM_ID_BYTES_MAX 44         /* ms-seq */
 
 struct group_wait { /* asked of one group */
     struct blocked *b;
     uint32_t group;
     struct request *r; /* NULL: it came, or could not be asked for */
     uint64_t epoch;    /* node->leader_epoch when it was asked */
-    bool replied;         /* there is nothing now, or under this key: */
+    bool replied;      /* there is nothing now, or under this key: */
     struct buf key;
     bool ready;
 };
@@ -45,20 +45,22 @@ struct blocked {
     uint64_t deadline;
     struct request *r;
     struct group_wait *waits;
-    uint32_t wait_count;        /* 0: it does not wait, but is done */
-    bool first_try;            /* the command itself was not done yet: it may have an error to tell */
-    bool waited;           /* it has blocked, because its keys had nothing */
-    bool probing;            /* all groups are asked what they have now */
-    bool needs_probe;           /* ... are to be, for there may be something */
-    struct bytes *narrowed_args;  /* the command's arguments for one key, while it is done for that; */
+    uint32_t wait_count; /* 0: it does not wait, but is done */
+    bool first_try;      /* the command itself was not done yet: it may have an error to tell */
+    bool waited;         /* it has blocked, because its keys had nothing */
+    bool probing;        /* all groups are asked what they have now */
+    bool needs_probe;    /* ... are to be, for there may be something */
+    struct bytes
+        *narrowed_args; /* the command's arguments for one key, while it is done for that; */
     struct cmd_args original_args; /* ... else they are these. NULL: for all */
-    bool woken;             /* by the group `teller`, and nobody else was of the same */
-    bool finished;             /* it has its answer */
-    bool unblock_pending;             /* it was to end while it was done: at the next nil, */
+    bool woken;                    /* by the group `teller`, and nobody else was of the same */
+    bool finished;                 /* it has its answer */
+    bool unblock_pending;          /* it was to end while it was done: at the next nil, */
     const char *unblock_error;     /* ... with this; or NULL */
-    bool counted;          /* in node->blocked_count */
+    bool counted;                  /* in node->blocked_count */
     uint32_t woken_by_group;
-    char (*stream_ids)[STREAM_ID_BYTES_MAX]; /* [argument]: what stands there for a $; NULL: none does */
+    char (*stream_ids)[STREAM_ID_BYTES_MAX]; /* [argument]: what stands there for a $; NULL: none
+                                                does */
 };
 
 /* ---- time ---- */
@@ -76,7 +78,8 @@ static void on_timer(struct timer *a);
 
 static bool may_wait(const struct request *r, uint64_t *ms)
 {
-    return r->client && !r->traced && !r->client->session && blocking_timeout(r->command, &r->args, ms);
+    return r->client && !r->traced && !r->client->session &&
+           blocking_timeout(r->command, &r->args, ms);
 }
 
 /* The first try is exempt: a client may send BLPOP, half-close, and read an item that was there. */
@@ -140,16 +143,18 @@ static void await_args_add_item(void *ctx, const struct blocking_item *item)
 }
 
 /* Calls `name` with `first`, if there is one, and what r waits for in this group. NULL: nothing. */
-static struct request *send_to_group(struct request *r, uint32_t group, const char *name, struct bytes first)
+static struct request *send_to_group(struct request *r, uint32_t group, const char *name,
+                                     struct bytes first)
 {
     struct await_args g = {
         .node = r->node, .group = group, .keys_only = !first.size, .first = r->blocked->first_try};
     uint32_t head = first.size > 0;
     if (head) await_args_add(&g, first);
     blocking_items(r->command, &r->args, await_args_add_item, &g);
-    struct router_command c = {name, (struct bytes *)(void *)g.v.data, (uint32_t)(g.v.size / sizeof first),
-                     .db = r->db};
-    struct request *q = c.count > head ? router_send_to_slot(r->node, slot_of(c.arg[head]), &c) : NULL;
+    struct router_command c = {name, (struct bytes *)(void *)g.v.data,
+                               (uint32_t)(g.v.size / sizeof first), .db = r->db};
+    struct request *q =
+        c.count > head ? router_send_to_slot(r->node, slot_of(c.arg[head]), &c) : NULL;
     buf_deinit(&g.v);
     return q;
 }
@@ -234,7 +239,8 @@ static void cancel_await(struct request *q)
 
 static void pass_wakeup(struct request *r, uint32_t group)
 {
-    if (!MUTANT(MUTANT_WAKEUP_NOT_PASSED_ON)) (void)send_to_group(r, group, "synod|pass", (struct bytes){0});
+    if (!MUTANT(MUTANT_WAKEUP_NOT_PASSED_ON))
+        (void)send_to_group(r, group, "synod|pass", (struct bytes){0});
 }
 
 /* It does not wait any more. A group that gave its word meanwhile, or is about to, passes it on. */
@@ -271,7 +277,8 @@ static void resolve_stream_id(void *ctx, const struct blocking_item *item)
     if (!is_dollar || group_of(r->node, item->key) != ids->group) return;
     struct bytes id = reader_blob(&ids->in);
     if (id.size == 0 || id.size > STREAM_ID_BYTES_MAX) return;
-    if (!ids->b->stream_ids) ids->b->stream_ids = mem_zalloc(r->args.count * sizeof *ids->b->stream_ids);
+    if (!ids->b->stream_ids)
+        ids->b->stream_ids = mem_zalloc(r->args.count * sizeof *ids->b->stream_ids);
     memcpy(ids->b->stream_ids[item->arg_index], id.data, id.size);
     r->args.v[item->arg_index] = bytes_of(ids->b->stream_ids[item->arg_index], id.size);
 }
@@ -360,7 +367,8 @@ static void end_probe(struct blocked *b)
     } else if (now < b->deadline) {
         stop_waiting(b);
         send_awaits(b);
-    } else if (all_probes_replied(b) || MUTANT(MUTANT_BLOCK_TIMEOUT_EARLY) || now > b->r->arrived_at + REQUEST_DEADLINE) {
+    } else if (all_probes_replied(b) || MUTANT(MUTANT_BLOCK_TIMEOUT_EARLY) ||
+               now > b->r->arrived_at + REQUEST_DEADLINE) {
         finish(b);
     } else {
         set_timer(b, now + PROBE_TIMEOUT_NS);
@@ -433,8 +441,8 @@ static uint64_t deadline_of(const struct request *r, uint64_t ms)
 static bool wrongtype_to_nil(struct request *r)
 {
     const struct blocked *b = r->blocked;
-    bool other =
-        b && b->woken && may_narrow(r->command) && request_outcome(r).status == REPLY_STATUS_WRONGTYPE;
+    bool other = b && b->woken && may_narrow(r->command) &&
+                 request_outcome(r).status == REPLY_STATUS_WRONGTYPE;
     if (!other) return false;
     buf_clear(&r->reply);
     reply_nil_array(&(struct reply){&r->reply, r->version});
@@ -522,8 +530,8 @@ static enum view_result no_range(void *ctx, struct bytes lo, struct bytes hi, bo
 
 /* What it says where there is nothing: nil, unless its arguments are wrong; or that there is no
  * such group, which the leaders know better. */
-static bool replies_nil_when_empty(struct node *n, const struct command *cmd, const struct cmd_args *a,
-                     uint8_t version, struct buf *out)
+static bool replies_nil_when_empty(struct node *n, const struct command *cmd,
+                                   const struct cmd_args *a, uint8_t version, struct buf *out)
 {
     static const struct view_source nothing = {.get = no_key, .range = no_range};
     struct reply reply = {out, version};
@@ -542,8 +550,8 @@ bool blocked_wait_first(struct client *c, const struct command *cmd, const struc
 {
     uint64_t ms;
     struct buf nil = {0};
-    bool waits =
-        !c->session && blocking_timeout(cmd, a, &ms) && replies_nil_when_empty(c->node, cmd, a, c->version, &nil);
+    bool waits = !c->session && blocking_timeout(cmd, a, &ms) &&
+                 replies_nil_when_empty(c->node, cmd, a, c->version, &nil);
     if (waits) {
         struct request *r = request_new_parent(c, cmd, a);
         buf_append_bytes(&r->reply, buf_bytes(&nil));

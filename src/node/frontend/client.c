@@ -13,14 +13,15 @@
 
 #include <stdio.h>
 
-#define REPLY_TIMEOUT_NS    (10000 * MS)
-#define CLIENT_INPUT_BYTES_MAX   (64u << 20)
-#define REQUEST_LARGE      (1u << 20)  /* of one that is not here in full */
-#define UNAUTHENTICATED_BYTES_MAX       (16u << 10) /* bytes of a request before AUTH */
-#define CLIENT_STUCK_NS       (10000 * MS)
-#define CLIENTS_TICK_NS (1000 * MS)
-#define ITERATION_COMMANDS_MAX      4096 /* of all clients; then those that have more give way to others, */
-#define ITERATION_COMMANDS_PER_CLIENT 64   /* each after so many */
+#define REPLY_TIMEOUT_NS          (10000 * MS)
+#define CLIENT_INPUT_BYTES_MAX    (64u << 20)
+#define REQUEST_LARGE             (1u << 20)  /* of one that is not here in full */
+#define UNAUTHENTICATED_BYTES_MAX (16u << 10) /* bytes of a request before AUTH */
+#define CLIENT_STUCK_NS           (10000 * MS)
+#define CLIENTS_TICK_NS           (1000 * MS)
+#define ITERATION_COMMANDS_MAX                                                                     \
+    4096 /* of all clients; then those that have more give way to others, */
+#define ITERATION_COMMANDS_PER_CLIENT 64 /* each after so many */
 
 /* ---- answers ---- */
 
@@ -106,7 +107,8 @@ void client_flush_replies(struct client *c)
     while (c->reply_count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && send_next_reply(c))
         sent = true;
     slice_spend(c->node, 0, c->conn->out.size - before);
-    if (sent && was_at_limit && c->pipeline_blocker) request_wake(c->pipeline_blocker); /* it may have its turn */
+    if (sent && was_at_limit && c->pipeline_blocker)
+        request_wake(c->pipeline_blocker); /* it may have its turn */
     buf_drop_consumed(&c->reply_buf, &c->reply_buf_at);
     buf_drop_consumed(&c->args_buf, &c->args_buf_at);
     if (is_dormant(c)) list_remove(&c->waiting);
@@ -211,8 +213,10 @@ static bool reject_bad_input(struct client *c, int64_t size, size_t left)
     if (size < 0)
         reply_error_and_close(c, "ERR ", c->args.error);
     else if (c->needs_auth && (size ? (size_t)size : left) > UNAUTHENTICATED_BYTES_MAX)
-        reply_error_and_close(c, "ERR ", "Protocol error: unauthenticated request of more than 16 KiB");
-    else if (c->needs_auth && io_conn_backlog(c->conn) + c->reply_buf.size > UNAUTHENTICATED_BYTES_MAX)
+        reply_error_and_close(c, "ERR ",
+                              "Protocol error: unauthenticated request of more than 16 KiB");
+    else if (c->needs_auth &&
+             io_conn_backlog(c->conn) + c->reply_buf.size > UNAUTHENTICATED_BYTES_MAX)
         reply_error_and_close(c, "NOAUTH ", "Authentication required; the connection is closed.");
     else if (size == 0 && left > REQUEST_LARGE && !budget_available(c->node))
         reply_error_and_close(c, "", ERR_MEMORY_BUDGET);
@@ -259,7 +263,8 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     c->active_at = n->now;
     int64_t reserved_ns = n->slice.left_ns / (slice_is_over(n) ? 1 : 2); /* to other clients */
     while (done < in.size && !client_must_pause(c) && !n->dead) {
-        if ((n->iteration_commands >= ITERATION_COMMANDS_MAX && commands >= ITERATION_COMMANDS_PER_CLIENT) ||
+        if ((n->iteration_commands >= ITERATION_COMMANDS_MAX &&
+             commands >= ITERATION_COMMANDS_PER_CLIENT) ||
             n->slice.left_ns < reserved_ns) {
             yield_to_other_clients(c);
             break;
@@ -278,9 +283,10 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     if (conn->ended) blocked_client_ended(c); /* a blocking command may have started only now */
     c->in_bytes += done;
     n->stats.net_in += done;
-    io_conn_set_paused_input_max(conn, c->needs_auth                        ? 0
-                           : auth_client_bytes_max(c) < CLIENT_INPUT_BYTES_MAX ? auth_client_bytes_max(c)
-                                                              : CLIENT_INPUT_BYTES_MAX);
+    io_conn_set_paused_input_max(conn, c->needs_auth ? 0
+                                       : auth_client_bytes_max(c) < CLIENT_INPUT_BYTES_MAX
+                                           ? auth_client_bytes_max(c)
+                                           : CLIENT_INPUT_BYTES_MAX);
     if (c->closing &&
         c->reply_count == 0) { /* QUIT with nothing in flight: the out-buffer has the OK */
         client_disconnect(c, true);
@@ -368,7 +374,8 @@ void clients_tick(struct node *n)
     struct list *next;
     clients_unpause(n);
     if (!node_every(n, &n->clients_tick_at, CLIENTS_TICK_NS)) return;
-    if (n->ring_node[n->identity.node].state == RING_NODE_DRAINING) (void)shutdown_notify_clients(n);
+    if (n->ring_node[n->identity.node].state == RING_NODE_DRAINING)
+        (void)shutdown_notify_clients(n);
     for (struct list *l = n->clients.next; l != &n->clients; l = next) {
         next = l->next;
         struct client *c = LIST_OF(l, struct client, link);

@@ -122,12 +122,14 @@ static bool type_parse(struct local_context *l, struct bytes word, unsigned *exc
         *excluded_types |= ~(1u << i);
         return true;
     }
-    reply_errorf(l->out, "ERR Unknown client type '%.*s'", shown_size(word), (const char *)word.data);
+    reply_errorf(l->out, "ERR Unknown client type '%.*s'", shown_size(word),
+                 (const char *)word.data);
     return false;
 }
 
-#define LIST_IDS_MAX (4u << 20) /* bytes of the reply: a request may repeat an id a million times  \
-                                 */
+#define LIST_IDS_MAX                                                                               \
+    (4u << 20) /* bytes of the reply: a request may repeat an id a million times                   \
+                */
 
 static bool list_ids(struct local_context *l, struct buf *text)
 {
@@ -168,7 +170,7 @@ static void local_client_list(struct local_context *l)
     buf_deinit(&text);
 }
 
-struct kill_filter {                 /* whom: all that is said is true of them */
+struct kill_filter {          /* whom: all that is said is true of them */
     int64_t id;               /* 0: any */
     struct bytes addr, laddr; /* data NULL: any */
     const struct user *user;  /* NULL: any */
@@ -188,7 +190,8 @@ static bool kill_option(struct local_context *l, uint32_t i, struct kill_filter 
     } else if (arg_is(l, i, "user")) {
         k->user = users_find(l->n->access.users, value);
         if (k->user) return true;
-        reply_errorf(l->out, "ERR No such user '%.*s'", shown_size(value), (const char *)value.data);
+        reply_errorf(l->out, "ERR No such user '%.*s'", shown_size(value),
+                     (const char *)value.data);
     } else if (arg_is(l, i, "skipme") && (arg_is(l, i + 1, "yes") || arg_is(l, i + 1, "no"))) {
         k->skip_me = arg_is(l, i + 1, "yes");
         return true;
@@ -217,9 +220,11 @@ static bool kill_parse(struct local_context *l, struct kill_filter *k)
     return true;
 }
 
-static bool kill_matches(const struct local_context *l, const struct kill_filter *k, const struct client *c)
+static bool kill_matches(const struct local_context *l, const struct kill_filter *k,
+                         const struct client *c)
 {
-    if (is_excluded(c, k->excluded_types) || (k->skip_me && c == l->c) || (k->id && c->id != (uint64_t)k->id))
+    if (is_excluded(c, k->excluded_types) || (k->skip_me && c == l->c) ||
+        (k->id && c->id != (uint64_t)k->id))
         return false;
     return (!k->user || k->user == c->user) &&
            (!k->addr.data || bytes_equal(k->addr, bytes_str(c->conn->peer))) &&

@@ -114,7 +114,8 @@ static void cluster_info(struct local_context *l)
         "cluster_known_nodes:%u\r\ncluster_size:%u\r\ncluster_current_epoch:%llu\r\ncluster_my_"
         "epoch:%llu\r\ncluster_groups:%zu\r\ncluster_groups_without_leader:%u\r\n",
         nodes, masters,
-        (unsigned long long)(l->n->ring.epoch > l->n->node_id_max ? l->n->ring.epoch : l->n->node_id_max),
+        (unsigned long long)(l->n->ring.epoch > l->n->node_id_max ? l->n->ring.epoch
+                                                                  : l->n->node_id_max),
         (unsigned long long)l->n->identity.node, groups, leaderless[0]);
     reply_verbatim(l->out, buf_bytes(&text));
     buf_deinit(&text);
@@ -347,8 +348,8 @@ static void cluster_unsupported(struct local_context *l)
 /* what: the argument that names the node; 0: this one. */
 static void cluster_forget_unsupported(struct local_context *l)
 {
-    uint16_t id =
-        l->handler->variant ? node_named(l->c, l->a->v[l->handler->variant], l->out) : l->n->identity.node;
+    uint16_t id = l->handler->variant ? node_named(l->c, l->a->v[l->handler->variant], l->out)
+                                      : l->n->identity.node;
     if (!id && l->handler->variant) return;
     reply_errorf(l->out,
                  "ERR a node leaves in two steps: `synod node drain %u`, and once it is empty "

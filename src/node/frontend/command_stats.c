@@ -11,7 +11,8 @@
 
 static struct command_stat *stats_of(struct node *n, const struct command *c)
 {
-    if (!n->command_stats.command) n->command_stats.command = mem_zalloc(command_rows() * sizeof *n->command_stats.command);
+    if (!n->command_stats.command)
+        n->command_stats.command = mem_zalloc(command_rows() * sizeof *n->command_stats.command);
     return &n->command_stats.command[command_index(c)];
 }
 
@@ -65,7 +66,8 @@ void slowlog_reply(struct node *n, int64_t want, struct reply *out)
         reply_i64(out, e->at_ms / 1000);
         reply_i64(out, e->micros);
         reply_array(out, words);
-        for (r = reader_of(buf_bytes(&e->args)); reader_remaining(&r);) reply_bulk(out, reader_blob(&r));
+        for (r = reader_of(buf_bytes(&e->args)); reader_remaining(&r);)
+            reply_bulk(out, reader_blob(&r));
         reply_bulk_str(out, e->client);
         reply_bulk_str(out, e->client_name);
     }
@@ -230,8 +232,9 @@ static void put_seconds(const struct command *c, const struct command_stat *u, v
 #define HISTOGRAM "synod_command_duration_seconds"
 
 /* From 2 to the power of `least` microseconds up to 8 s. */
-static void put_prometheus_histogram(const char *metric, const char *label, const struct latency_histogram *s, unsigned least,
-                      struct buf *out)
+static void put_prometheus_histogram(const char *metric, const char *label,
+                                     const struct latency_histogram *s, unsigned least,
+                                     struct buf *out)
 {
     unsigned long long seen = 0, all = s->count;
     for (unsigned b = 0; b <= 23; b++) {
@@ -293,12 +296,12 @@ void client_put_info(struct client *c, struct buf *out)
                c->name, (unsigned long long)((n->now - c->created_at) / (1000 * MS)),
                (unsigned long long)((n->now - c->active_at) / (1000 * MS)),
                c->pipeline_blocker && c->pipeline_blocker->blocked ? "b"
-               : multi_count(c) >= 0             ? "x"
-               : c->subscriber                     ? "P"
-               : !list_empty(&c->monitor)        ? "O"
-               : c->tracker                      ? "t"
-               : c->readonly                     ? "r"
-                                                 : "N",
+               : multi_count(c) >= 0                               ? "x"
+               : c->subscriber                                     ? "P"
+               : !list_empty(&c->monitor)                          ? "O"
+               : c->tracker                                        ? "t"
+               : c->readonly                                       ? "r"
+                                                                   : "N",
                c->db, subscriber_count(c, TOPIC_CHANNEL), subscriber_count(c, TOPIC_PATTERN),
                subscriber_count(c, TOPIC_SHARD), (long long)multi_count(c));
     buf_printf(out,

@@ -8,7 +8,7 @@ struct setting {
     void (*get)(struct node *n, struct buf *out);
     bool (*set)(struct node *n, struct bytes value);
     void (*set_cluster_wide)(struct local_context *l,
-                   struct bytes value); /* it is the cluster's: `set` only checks */
+                             struct bytes value); /* it is the cluster's: `set` only checks */
 };
 
 static void get_empty(struct node *n, struct buf *out)
@@ -350,12 +350,13 @@ static const struct ignored_setting {
     {"zset-max-ziplist-entries", "128"},
     {"zset-max-ziplist-value", "64"},
 };
-#define IGNORED_COUNT (sizeof ignored_settings / sizeof *ignored_settings)
-#define IGNORED_VALUE_BYTES_MAX   256 /* bytes of a value */
+#define IGNORED_COUNT           (sizeof ignored_settings / sizeof *ignored_settings)
+#define IGNORED_VALUE_BYTES_MAX 256 /* bytes of a value */
 
 static const char *ignored_value(const struct node *n, size_t i)
 {
-    return n->ignored_settings && n->ignored_settings[i] ? n->ignored_settings[i] : ignored_settings[i].value;
+    return n->ignored_settings && n->ignored_settings[i] ? n->ignored_settings[i]
+                                                         : ignored_settings[i].value;
 }
 
 /* KEPT_COUNT: it is none of those. */
@@ -368,7 +369,8 @@ static size_t ignored_find(struct bytes name)
 
 static void ignored_set(struct node *n, size_t i, struct bytes value)
 {
-    if (!n->ignored_settings) n->ignored_settings = mem_zalloc(IGNORED_COUNT * sizeof *n->ignored_settings);
+    if (!n->ignored_settings)
+        n->ignored_settings = mem_zalloc(IGNORED_COUNT * sizeof *n->ignored_settings);
     mem_free(n->ignored_settings[i]);
     n->ignored_settings[i] = mem_zalloc(value.size + 1);
     if (value.size) memcpy(n->ignored_settings[i], value.data, value.size);
@@ -376,7 +378,8 @@ static void ignored_set(struct node *n, size_t i, struct bytes value)
 
 void config_deinit(struct node *n)
 {
-    for (size_t i = 0; i < IGNORED_COUNT && n->ignored_settings; i++) mem_free(n->ignored_settings[i]);
+    for (size_t i = 0; i < IGNORED_COUNT && n->ignored_settings; i++)
+        mem_free(n->ignored_settings[i]);
     mem_free(n->ignored_settings);
 }
 
@@ -425,9 +428,11 @@ static void local_config_get(struct local_context *l)
     if (pattern_bytes > GET_PATTERNS_MAX)
         return reply_errorf(l->out, "ERR CONFIG GET takes patterns of at most %u bytes together",
                             GET_PATTERNS_MAX);
-    for (size_t i = 0; host_setting_name(l->n, i); i++) count += setting_matches(l, host_setting_name(l->n, i));
+    for (size_t i = 0; host_setting_name(l->n, i); i++)
+        count += setting_matches(l, host_setting_name(l->n, i));
     for (size_t i = 0; i < SETTING_COUNT; i++) count += setting_matches(l, settings[i].name);
-    for (size_t i = 0; i < IGNORED_COUNT; i++) count += setting_matches(l, ignored_settings[i].name);
+    for (size_t i = 0; i < IGNORED_COUNT; i++)
+        count += setting_matches(l, ignored_settings[i].name);
     reply_map(l->out, count);
     for (size_t i = 0; host_setting_name(l->n, i); i++) {
         if (!setting_matches(l, host_setting_name(l->n, i))) continue;
@@ -473,7 +478,8 @@ static bool reply_set_failed(struct local_context *l, struct bytes name, const c
 }
 
 /* Argument i names it. Appends what it was to `was`. */
-static bool set_one(struct local_context *l, uint32_t i, struct buf *previous, uint32_t *cluster_wide_arg)
+static bool set_one(struct local_context *l, uint32_t i, struct buf *previous,
+                    uint32_t *cluster_wide_arg)
 {
     struct bytes name = l->a->v[i], value = l->a->v[i + 1];
     const struct setting *s = setting_find(name);
@@ -513,7 +519,8 @@ static void local_config_set(struct local_context *l)
     uint32_t cluster_wide_arg = 0, i = 2;
     if (a->count % 2)
         return reply_error(l->out, "ERR wrong number of arguments for 'config|set' command");
-    if (has_duplicate_name(a)) return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
+    if (has_duplicate_name(a))
+        return reply_error(l->out, "ERR CONFIG SET failed - duplicate parameter");
     struct buf *previous = mem_zalloc(a->count / 2 * sizeof *previous);
     while (i < a->count && set_one(l, i, &previous[i / 2], &cluster_wide_arg)) i += 2;
     bool done = i == a->count && host_setting_set(l);
@@ -521,7 +528,9 @@ static void local_config_set(struct local_context *l)
     for (i = 0; i < a->count / 2; i++) buf_deinit(&previous[i]);
     mem_free(previous);
     if (done)
-        cluster_wide_arg ? setting_find(a->v[cluster_wide_arg])->set_cluster_wide(l, a->v[cluster_wide_arg + 1]) : reply_ok(l->out);
+        cluster_wide_arg
+            ? setting_find(a->v[cluster_wide_arg])->set_cluster_wide(l, a->v[cluster_wide_arg + 1])
+            : reply_ok(l->out);
 }
 
 static void local_config_rewrite(struct local_context *l)

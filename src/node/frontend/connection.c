@@ -47,7 +47,8 @@ bool client_may_select(struct client *c, int64_t db, struct reply *out)
                  "ERR DB index is out of range: the last is %d (%s); the connection is closed, so "
                  "that nothing is done in one that was meant for another",
                  node_databases(n) - 1,
-                 node_cluster_version(n) < DATABASE_CLUSTER_VERSION ? "until all nodes are upgraded" : "--databases");
+                 node_cluster_version(n) < DATABASE_CLUSTER_VERSION ? "until all nodes are upgraded"
+                                                                    : "--databases");
     c->closing = true;
     return false;
 }

@@ -1,5 +1,5 @@
-/* What a client asks: the command is found, passes the gate (redis/command/admission.h), and is queued, answered
- * by the node itself (server_commands.c), or sent to its groups (execute.c). */
+/* What a client asks: the command is found, passes the gate (redis/command/admission.h), and is
+ * queued, answered by the node itself (server_commands.c), or sent to its groups (execute.c). */
 #include "node/frontend/server_commands.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -30,14 +30,15 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
 {
     struct node *n = c->node;
     struct admission admission = {.subscribed = c->subscriber && c->version == 2,
-                        .cluster_version = node_cluster_version(n),
-                        .unauthenticated = c->needs_auth,
-                        .unjoined = !n->group_count,
-                        .user = c->user_id ? c->user : NULL,
-                        .db = db,
-                        .scripting_disabled = n->config.scripting_disabled};
+                                  .cluster_version = node_cluster_version(n),
+                                  .unauthenticated = c->needs_auth,
+                                  .unjoined = !n->group_count,
+                                  .user = c->user_id ? c->user : NULL,
+                                  .db = db,
+                                  .scripting_disabled = n->config.scripting_disabled};
     if (c->multi && multi_count(c) >= 0) admission.source = ADMISSION_MULTI;
-    if (c->session) admission.source = ADMISSION_BEGIN, admission.read_only = txn_session_is_read_only(c);
+    if (c->session)
+        admission.source = ADMISSION_BEGIN, admission.read_only = txn_session_is_read_only(c);
     n->access.current_client = c;
     bool admitted = admission_check(&admission, cmd, a, out);
     n->access.current_client = NULL;
@@ -83,7 +84,8 @@ static bool must_read_first(struct client *c)
 static bool is_fenced(struct client *c, const struct command *cmd, const struct cmd_args *a)
 {
     uint64_t ms;
-    bool blocks = c->request_count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
+    bool blocks =
+        c->request_count && cmd->blocks_on && multi_count(c) < 0 && blocking_timeout(cmd, a, &ms);
     c->fenced = blocks || (cmd->flags & CMD_FENCE && c->reply_count);
     return c->fenced;
 }
@@ -96,8 +98,9 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     struct node *n = c->node;
     bool exec = cmd->kind == CMD_IS_EXEC;
     uint32_t flags = exec ? multi_flags(c) : cmd->flags;
-    bool paused = n->now < n->pause_until && !(cmd->flags & CMD_NOPAUSE) &&
-                  (n->pause_all || (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
+    bool paused =
+        n->now < n->pause_until && !(cmd->flags & CMD_NOPAUSE) &&
+        (n->pause_all || (exec ? flags & CMD_PAUSED : dispatch_is_pausable_write(n, cmd, a)));
     bool waits = (paused || (flags & CMD_PUBLISH && pubsub_is_lagging(n))) &&
                  (exec || multi_count(c) < 0); /* else it is only queued */
     if (c->user->bytes_max) waits |= client_in_flight(c) > auth_client_bytes_max(c);
@@ -114,7 +117,7 @@ void local_command(struct client *c, const struct command *cmd, const struct cmd
 
 /* Its reply is in `out`, or it has added an answer that waits. */
 static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      bool queues, struct reply *out)
+                    bool queues, struct reply *out)
 {
     struct node *n = c->node;
     c->last_command = cmd;
@@ -184,7 +187,7 @@ static bool dispatch(struct client *c, const struct command *cmd)
             audit_command(c, inner, &rest);
         if (cmd->kind == CMD_IS_EVALSHA) cmd = command_find(&a, NULL); /* EVAL by now */
         execute(c, cmd, &a,
-                  c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);
+                c->multi && multi_count(c) >= 0 && !exec && !(cmd->flags & CMD_UNQUEUED), &out);
     } else {
         script_reset_lookup(c);
         multi_mark_failed(c);

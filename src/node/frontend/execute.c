@@ -1,6 +1,6 @@
 /* A client's command on keys goes to its group: it is evaluated at once if that is led here, else
- * it becomes a request (router/request.c, whose top says how order is kept); or a transaction, if its
- * keys are of several. */
+ * it becomes a request (router/request.c, whose top says how order is kept); or a transaction, if
+ * its keys are of several. */
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
 #include "base/crash.h"
@@ -48,8 +48,8 @@ static struct request *dispatch_later(struct client *c, const struct command *cm
 }
 
 /* What has a token is kept until it is answered: it may have to be asked again. */
-static void dispatch_idempotent(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                          struct group *g, int32_t slot)
+static void dispatch_idempotent(struct client *c, const struct command *cmd,
+                                const struct cmd_args *a, struct group *g, int32_t slot)
 {
     struct request *r = make_request(c, cmd, a, g, slot);
     r->sent = true;
@@ -83,7 +83,8 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
     struct reply out = {&r->reply, r->version};
     command_run(cmd, v, a, &out);
     slice_spend(c->node, v->work, 0);
-    v->refused ? replica_reply_refused(&out, v, 0) : request_set_messages(r, buf_bytes(&v->messages));
+    v->refused ? replica_reply_refused(&out, v, 0)
+               : request_set_messages(r, buf_bytes(&v->messages));
     request_done(r);
 }
 
@@ -103,14 +104,15 @@ bool dispatch_moved(struct client *c, struct group *g, uint16_t slot)
 
 static struct eval_options options_of(const struct client *c)
 {
-    return (struct eval_options){c->version, c->db, .reply_credit = REPLY_MAX, .user_id = c->user_id,
-                                .writer = replica_writer_id(c->node->identity.node, c->id)};
+    return (struct eval_options){c->version, c->db, .reply_credit = REPLY_MAX,
+                                 .user_id = c->user_id,
+                                 .writer = replica_writer_id(c->node->identity.node, c->id)};
 }
 
 /* READONLY: a replica here answers, if it is known to be no staler than the client allows, and has
  * all that the client was told, or wrote. */
 static bool try_follower_read(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                         struct group *g, int32_t slot)
+                              struct group *g, int32_t slot)
 {
     size_t before = c->reply_buf.size;
     bool may = c->readonly && !c->tracker && cmd->flags & CMD_READONLY && !group_serves(g) &&
@@ -118,7 +120,8 @@ static bool try_follower_read(struct client *c, const struct command *cmd, const
     if (!may || group_staleness(g) > c->lag_max_ms * MS) return false;
     if (!client_may_follower_read(c, g) || !txn_allows_follower_read(g, cmd, a)) return false;
     /* Its leader may hold for a cut what is here already. */
-    if (c->node->now < g->follower_reads_after && !MUTANT(MUTANT_FREEZE_ALLOWS_FOLLOWER_READS)) return false;
+    if (c->node->now < g->follower_reads_after && !MUTANT(MUTANT_FREEZE_ALLOWS_FOLLOWER_READS))
+        return false;
     struct crash_note note = {.on_crash = last_reply_to_client, .ctx = c};
     crash_note_push(&note);
     bool done = replica_follower_read(g, cmd, a, options_of(c), &c->reply_buf);
@@ -142,8 +145,8 @@ void dispatch_group(struct client *c, const struct command *cmd, const struct cm
     options.cheap_only = slice_is_over(n);
     bool refused =
         cmd->kind == CMD_IS_BATCH && !budget_available(n); /* EXEC has passed as a local one */
-    bool served = !refused && group_accepts_commands(g) && slice_admits(n, cmd) && group_has_slot(g, slot) &&
-                  (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
+    bool served = !refused && group_accepts_commands(g) && slice_admits(n, cmd) &&
+                  group_has_slot(g, slot) && (!(cmd->flags & CMD_WRITE) || group_can_write(g)) &&
                   txn_may_run(g, cmd, a, n->now, NULL);
     bool overtakes = c->request_count && c->request_epoch != n->leader_epoch;
     bool waits = blocking_timeout(cmd, a, &ms); /* perhaps: then nothing behind it is done before */
@@ -213,7 +216,8 @@ void dispatch_retry(struct request *r)
     struct node *n = r->node;
     const struct group *g = route_keys(n, r->command, &r->args, &r->slot);
     client_restart_timing(r->client, r);
-    r->sent = r->begun = r->refused = r->gave_up = r->maybe_executed = r->lock_blocked = r->long_running = false;
+    r->sent = r->begun = r->refused = r->gave_up = r->maybe_executed = r->lock_blocked =
+        r->long_running = false;
     r->misses = 0;
     r->age = 0;
     r->barrier = BARRIER_NONE;

@@ -9,30 +9,33 @@ static void on_sample(void *ctx, struct parsed_reply got)
 {
     struct expiry_stats *c = ctx;
     struct parsed_reply keys, seen, expiring, ttl;
-    if (reply_parse_next(&got, &keys) && reply_parse_next(&got, &seen) && reply_parse_next(&got, &expiring) &&
-        reply_parse_next(&got, &ttl) && seen.number) {
+    if (reply_parse_next(&got, &keys) && reply_parse_next(&got, &seen) &&
+        reply_parse_next(&got, &expiring) && reply_parse_next(&got, &ttl) && seen.number) {
         double expiring_keys = (double)keys.number * (double)expiring.number / (double)seen.number;
         c->keys += (double)keys.number, c->expiring += expiring_keys,
             c->ttl_sum += expiring_keys * (double)ttl.number;
     }
     if (--c->pending) return;
     *c = (struct expiry_stats){c->keys > 0 ? c->expiring / c->keys : 0,
-                         c->expiring > 0 ? c->ttl_sum / c->expiring : 0, .next_at = c->next_at};
+                               c->expiring > 0 ? c->ttl_sum / c->expiring : 0,
+                               .next_at = c->next_at};
 }
 
 const struct expiry_stats *expiry_stats_get(struct node *n, int db)
 {
     struct expiry_stats *c = &n->expiry_stats[db];
-    if (c->pending || n->now < c->next_at || node_cluster_version(n) < command_named("synod|census")->cluster_version)
+    if (c->pending || n->now < c->next_at ||
+        node_cluster_version(n) < command_named("synod|census")->cluster_version)
         return c;
     c->next_at = n->now + SAMPLE_INTERVAL_NS;
     for (uint32_t i = 0; i < SAMPLE_COUNT; i++, c->pending++) {
         char text[REPLY_I64_MAX];
-        uint16_t slot =
-            (uint16_t)(i * (SLOT_COUNT / SAMPLE_COUNT) + prng_below(&n->random, SLOT_COUNT / SAMPLE_COUNT));
+        uint16_t slot = (uint16_t)(i * (SLOT_COUNT / SAMPLE_COUNT) +
+                                   prng_below(&n->random, SLOT_COUNT / SAMPLE_COUNT));
         struct bytes arg = bytes_of(text, reply_format_i64(text, slot));
-        (void)router_send_to_slot(n, slot,
-                        &(struct router_command){"synod|census", &arg, 1, on_sample, c, .db = (uint8_t)db});
+        (void)router_send_to_slot(
+            n, slot,
+            &(struct router_command){"synod|census", &arg, 1, on_sample, c, .db = (uint8_t)db});
     }
     return c;
 }

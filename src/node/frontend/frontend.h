@@ -1,6 +1,6 @@
 /* front: what clients see. Connections (client.c); a command is found and admitted (dispatch.c),
- * then queued (multi.c), answered by the node itself (server_commands.h) or sent to its groups (execute.c);
- * clients that wait for keys (blocked.c), or listen to channels (pubsub_bus.h).
+ * then queued (multi.c), answered by the node itself (server_commands.h) or sent to its groups
+ * (execute.c); clients that wait for keys (blocked.c), or listen to channels (pubsub_bus.h).
  *
  * Nobody uses it but the turn. A new command on keys needs nothing here: it is a function and a row
  * in its type's file in src/redis.
@@ -17,7 +17,7 @@
 
 enum resolve_result {
     RESOLVE_READY,
-    RESOLVE_STALLED,   /* the client is stalled: the command stays unread, and comes again */
+    RESOLVE_STALLED, /* the client is stalled: the command stays unread, and comes again */
     RESOLVE_REJECTED /* by an error, or by closing */
 };
 
@@ -26,18 +26,18 @@ enum resolve_result {
 int acl_read_file(struct node *n, struct buf *text);
 /* For ACL LOG and the audit. c NULL: a script asked. */
 void acl_log_add(struct node *n, struct client *c, struct bytes user, const struct denial *d,
-              const char *context);
+                 const char *context);
 void acl_log_clear(struct node *n);
 
 /* ---- audit.c ---- */
 /* A line about c, or with NULL about the node. */
-void audit_event(struct node *n, const struct client *c, const char *event, const struct bytes *word,
-           uint32_t count);
+void audit_event(struct node *n, const struct client *c, const char *event,
+                 const struct bytes *word, uint32_t count);
 /* For the audit and for MONITOR: a command that has passed the gate. */
 void audit_command(struct client *c, const struct command *cmd, const struct cmd_args *a);
 /* users.called */
 void audit_script_command(void *node, const struct user *u, const struct command *cmd,
-                  const struct cmd_args *a, uint8_t db);
+                          const struct cmd_args *a, uint8_t db);
 
 /* ---- auth.c ---- */
 bool auth_init(struct node *n, char *error, size_t error_size);
@@ -50,7 +50,7 @@ void auth_begin(struct client *c);
 /* Who a connection is that gives no password; NULL: nobody. */
 struct user *auth_implicit_user(const struct node *n, const struct io_conn *conn);
 bool auth_protected_mode_rejects(const struct node *n,
-                   const struct io_conn *conn); /* protected-mode keeps it out */
+                                 const struct io_conn *conn); /* protected-mode keeps it out */
 void auth_end(struct client *c);
 /* Who has this name and password, and is on. NULL: nobody; *error then says so. */
 struct user *auth_identify(struct node *n, const struct io_conn *conn, struct bytes name,
@@ -91,11 +91,12 @@ struct address {
 /* Where this client reaches that node, with TLS or without as here; empty: not known. */
 struct address client_address_of(const struct client *c, uint16_t node);
 void client_close_async(struct client *c, const char *why);
-void client_push_or_close(struct client *c, struct bytes push); /* who is too far behind is cut off */
+void client_push_or_close(struct client *c,
+                          struct bytes push); /* who is too far behind is cut off */
 extern const struct io_handler client_handler;
 void client_disconnect(struct client *c,
-                    bool flush);       /* flush: what its connection has is sent first */
-void clients_tick(struct node *n);     /* closes those that will never read */
+                       bool flush);          /* flush: what its connection has is sent first */
+void clients_tick(struct node *n);           /* closes those that will never read */
 void client_flush_replies(struct client *c); /* sends what may leave */
 struct client *client_by_id(struct node *n, uint64_t id);
 /* False: there is no such database, `out` has the error, and the connection ends behind it. */
@@ -106,7 +107,8 @@ void cluster_config_end_iteration(struct node *n);
 
 /* ---- dispatch.c ---- */
 /* Does CLIENT PAUSE WRITE hold it back? */
-bool dispatch_is_pausable_write(struct node *n, const struct command *cmd, const struct cmd_args *a);
+bool dispatch_is_pausable_write(struct node *n, const struct command *cmd,
+                                const struct cmd_args *a);
 /* Asks the gate for a client that is, or will be, in `db`. False: `out` has the error. */
 bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                      const struct cmd_args *a, struct reply *out);
@@ -129,7 +131,7 @@ static inline void metrics_head(struct buf *out, const char *name, const char *t
     buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 void command_stats_put_metrics(struct node *n, struct buf *out);
-bool cluster_has_any_leader(struct node *n);         /* some group has a leader */
+bool cluster_has_any_leader(struct node *n);        /* some group has a leader */
 uint32_t cluster_leaderless_groups(struct node *n); /* groups, as far as it knows */
 
 /* ---- info.c ---- */
@@ -152,13 +154,14 @@ void local_command(struct client *c, const struct command *cmd, const struct cmd
 void local_handlers_init(struct node *n);
 
 /* ---- multi.c ---- */
-bool multi_is_active(const struct client *c);         /* it queues, or watches */
+bool multi_is_active(const struct client *c);   /* it queues, or watches */
 uint8_t multi_database(const struct client *c); /* that its next command will be in */
 void multi_free(struct client *c);
 int64_t multi_count(const struct client *c); /* commands queued; -1: not in a transaction */
 void multi_queue(struct client *c, const struct command *cmd, const struct cmd_args *a,
                  struct reply *out);
-void multi_mark_failed(struct client *c); /* a command was refused: if in a transaction, it is too */
+void multi_mark_failed(
+    struct client *c); /* a command was refused: if in a transaction, it is too */
 /* EXEC with arguments: true, and answered as Redis does. */
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_begin(struct client *c, struct reply *out);
@@ -167,8 +170,8 @@ void multi_send_exec(struct client *c, bool traced, struct bytes token, struct r
 void multi_discard(struct client *c, struct reply *out);
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_unwatch(struct client *c, struct reply *out);
-void multi_on_watch_reply(struct request *r);        /* a WATCH has its reply */
-void multi_on_exec_reply(struct request *r);       /* an EXEC that `selects` has */
+void multi_on_watch_reply(struct request *r); /* a WATCH has its reply */
+void multi_on_exec_reply(struct request *r);  /* an EXEC that `selects` has */
 uint32_t multi_flags(const struct client *c); /* of the commands between MULTI and EXEC */
 
 /* ---- idempotency.c ---- */
@@ -187,8 +190,7 @@ bool script_may_write(struct node *n, const struct command *cmd, const struct cm
 void script_init(struct node *n);
 void script_deinit(struct node *n);
 /* Puts a script's or a library's code into the command, if it names any. */
-enum resolve_result script_resolve(struct client *c, const struct command *cmd,
-                                    struct cmd_args *a);
+enum resolve_result script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a);
 /* Its command does not come again: what was fetched for it is for no other. */
 void script_reset_lookup(struct client *c);
 void script_client_closed(struct client *c);
@@ -222,8 +224,9 @@ void status_json(struct node *n, struct buf *out);
 void status_digest(struct node *n, uint32_t group, struct buf *out);
 
 /* ---- command_stats.c ---- */
-void client_put_info(struct client *c, struct buf *out);                           /* of CLIENT LIST */
-void command_stats_record(struct client *c, const struct queued_reply *a, struct bytes reply); /* it leaves */
+void client_put_info(struct client *c, struct buf *out); /* of CLIENT LIST */
+void command_stats_record(struct client *c, const struct queued_reply *a,
+                          struct bytes reply); /* it leaves */
 void command_stats_reset(struct node *n);
 void command_stats_deinit(struct node *n);
 void command_stats_put_commands(struct node *n, struct buf *out);

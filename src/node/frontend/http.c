@@ -5,9 +5,9 @@
 
 #include <openssl/evp.h>
 
-#define HEAD_MAX     8192
-#define SCRAPERS_MAX 64 /* that have not asked yet: then the oldest goes */
-#define REQUEST_TIMEOUT_NS   (5000 * MS)
+#define HEAD_MAX           8192
+#define SCRAPERS_MAX       64 /* that have not asked yet: then the oldest goes */
+#define REQUEST_TIMEOUT_NS (5000 * MS)
 
 struct scraper {
     struct list link;
@@ -31,7 +31,8 @@ static void close_connection(struct io_conn *conn, bool flush)
 
 static struct scraper *oldest(const struct node *n)
 {
-    return list_empty(&n->http_clients) ? NULL : LIST_OF(n->http_clients.next, struct scraper, link);
+    return list_empty(&n->http_clients) ? NULL
+                                        : LIST_OF(n->http_clients.next, struct scraper, link);
 }
 
 static void opened(void *ctx, struct io_conn *conn)
@@ -71,17 +72,18 @@ static bool is_path(const char *head, const char *path)
 /* Returns the status. A node is ready if some group is served: one group that is down must not take
  * all nodes from a balancer. */
 static const char *handle_request(struct node *n, const struct io_conn *conn, const char *head,
-                          struct buf *body)
+                                  struct buf *body)
 {
     if (strncmp(head, "GET ", 4) != 0) return "501 Not Implemented";
     if (is_path(head, "/healthz")) return "200 OK";
     if (is_path(head, "/readyz"))
         return n->active && !n->stopping && cluster_has_any_leader(n) ? "200 OK"
-                                                                   : "503 Service Unavailable";
+                                                                      : "503 Service Unavailable";
     if (!is_path(head, "/metrics")) return "404 Not Found";
     const struct user *u = auth_protected_mode_rejects(n, conn) ? NULL : user_of(n, conn, head);
     if (!u) return "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"synod\"";
-    if (user_check_command(u, command_named("info"), &(struct cmd_args){0}, 0).kind) return "403 Forbidden";
+    if (user_check_command(u, command_named("info"), &(struct cmd_args){0}, 0).kind)
+        return "403 Forbidden";
     metrics_put(n, body);
     return "200 OK";
 }
@@ -111,7 +113,8 @@ const struct io_handler http_handler = {.opened = opened, .data = data, .closed 
 
 void http_tick(struct node *n)
 {
-    while (oldest(n) && node_due(n, oldest(n)->connected_at + REQUEST_TIMEOUT_NS)) close_connection(oldest(n)->conn, false);
+    while (oldest(n) && node_due(n, oldest(n)->connected_at + REQUEST_TIMEOUT_NS))
+        close_connection(oldest(n)->conn, false);
 }
 
 void http_free(struct node *n)

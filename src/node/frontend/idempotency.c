@@ -1,5 +1,5 @@
-/* IDEMPOTENT: a request with a token (redis/command/idempotency.h), as a client asks it. What only reads is done
- * as if it had none. */
+/* IDEMPOTENT: a request with a token (redis/command/idempotency.h), as a client asks it. What only
+ * reads is done as if it had none. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "redis/command/multi.h"
@@ -7,7 +7,7 @@
 #include "redis/command/script.h"
 
 static void send_with_token(struct client *c, struct bytes token, const struct cmd_args *request,
-                      struct reply *out)
+                            struct reply *out)
 {
     struct cmd_args a = {mem_alloc((3 + request->count) * sizeof(struct bytes)),
                          3 + request->count};

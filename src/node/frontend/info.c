@@ -34,9 +34,11 @@ static void info_server(struct node *n, struct buf *out)
                "id:%016llx\r\n",
                (unsigned long long)up, (unsigned long long)up / 86400, n->identity.node,
                (unsigned long long)n->identity.cluster);
-    buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_cluster_version(n), node_cluster_version_max(n));
+    buf_printf(out, "cluster_level:%u\r\nnode_level:%u\r\n", node_cluster_version(n),
+               node_cluster_version_max(n));
     if (n->host_info.certificate_expiry_s)
-        buf_printf(out, "tls_certificate_ends:%lld\r\n", (long long)n->host_info.certificate_expiry_s);
+        buf_printf(out, "tls_certificate_ends:%lld\r\n",
+                   (long long)n->host_info.certificate_expiry_s);
     buf_printf(out, "audit_enabled:%d\r\naudit_lost_bytes:%llu\r\n", n->config.audit != NULL,
                (unsigned long long)n->host_info.audit_lost_bytes);
     buf_printf(out, "clock_wrong_ms:%lld\r\n", (long long)clock_correction_ms(&n->clock));
@@ -229,7 +231,8 @@ static void info_replication(struct node *n, struct buf *out)
                "llu\r\ngroups_here:%u\r\n"
                "groups_led:%u\r\nreplicas_wanted:%u\r\n",
                followers, n->run_id, (unsigned long long)offset, here, leads, n->ring.replicas);
-    buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", suspect, without_source);
+    buf_printf(out, "replicas_to_rebuild:%u\r\nreplicas_without_source:%u\r\n", suspect,
+               without_source);
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (g->px && g->shard)
@@ -271,12 +274,14 @@ static void info_keyspace(struct node *n, struct buf *out)
     int64_t keys[KEYS_DATABASES] = {0};
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct shard *s = n->group[i]->shard;
-        for (uint8_t db = 0; s && db < s->key_counts.dbs; db++) keys[db] += s->key_counts.db[db].keys;
+        for (uint8_t db = 0; s && db < s->key_counts.dbs; db++)
+            keys[db] += s->key_counts.db[db].keys;
     }
     for (int db = 0; db < KEYS_DATABASES; db++)
         if (keys[db])
             buf_printf(out, "db%d:keys=%lld,expires=%.0f,avg_ttl=%.0f\r\n", db, (long long)keys[db],
-                       expiry_stats_get(n, db)->share * (double)keys[db], expiry_stats_get(n, db)->ttl_ms);
+                       expiry_stats_get(n, db)->share * (double)keys[db],
+                       expiry_stats_get(n, db)->ttl_ms);
 }
 
 /* For snapshots: attempts at cuts that this node coordinated; how long groups that it leads were
@@ -289,8 +294,8 @@ static void info_snapshots(struct node *n, struct buf *out)
         "snapshot_cuts_made:%llu\r\nsnapshot_cuts_void:%llu\r\nsnapshot_hold_last_us:%llu\r\n"
         "snapshot_hold_max_us:%llu\r\nsnapshot_states_kept:%u\r\n",
         (unsigned long long)s->db_snapshots_created, (unsigned long long)s->db_snapshots_aborted,
-        (unsigned long long)(s->freeze_last_ns / 1000), (unsigned long long)(s->freeze_max_ns / 1000),
-        n->pin_count);
+        (unsigned long long)(s->freeze_last_ns / 1000),
+        (unsigned long long)(s->freeze_max_ns / 1000), n->pin_count);
 }
 
 static unsigned long long ppm(uint64_t used, uint64_t limit)
@@ -298,8 +303,8 @@ static unsigned long long ppm(uint64_t used, uint64_t limit)
     return used >= limit ? 1000000 : (unsigned long long)((double)used / (double)limit * 1e6);
 }
 
-/* The counters that can run out (docs/reference/limits.md), each for the group that has used most. Object ids
- * are known only for the groups that have a replica on this node. */
+/* The counters that can run out (docs/reference/limits.md), each for the group that has used most.
+ * Object ids are known only for the groups that have a replica on this node. */
 static void info_limits(struct node *n, struct buf *out)
 {
     uint64_t replica_ids = 0, object_ids = 0;

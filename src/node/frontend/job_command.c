@@ -47,14 +47,9 @@ struct job_request {
 };
 
 static const char *const phase_name[] = {
-    [JOB_SUBMITTED] = "submitted",
-    [JOB_SNAPSHOT] = "cut",
-    [JOB_MAP] = "map",
-    [JOB_REDUCE] = "reduce",
-    [JOB_DONE] = "done",
-    [JOB_FAILED] = "failed",
-    [JOB_COMMITTING] = "committing",
-    [JOB_CANCELLED] = "cancelled",
+    [JOB_SUBMITTED] = "submitted",   [JOB_SNAPSHOT] = "cut",        [JOB_MAP] = "map",
+    [JOB_REDUCE] = "reduce",         [JOB_DONE] = "done",           [JOB_FAILED] = "failed",
+    [JOB_COMMITTING] = "committing", [JOB_CANCELLED] = "cancelled",
 };
 
 /* ---- life ---- */
@@ -113,7 +108,7 @@ static void finish_with_outcome(struct job_request *c, struct parsed_reply got)
 /* ---- rights ---- */
 
 static bool deny(struct node *n, const struct user *u, const struct command *cmd,
-                   struct client *requester, struct bytes name, struct reply *out)
+                 struct client *requester, struct bytes name, struct reply *out)
 {
     struct denial d = {DENIED_KEY, cmd, name};
     acl_log_add(n, requester, bytes_str(u->name), &d, "toplevel");
@@ -127,14 +122,16 @@ static bool deny(struct node *n, const struct user *u, const struct command *cmd
 
 /* What of a job the user has no right to; NULL: nothing. */
 static const struct bytes *forbidden_part(const struct user *u, const struct command *cmd,
-                                  const struct job_spec *s, bool changes)
+                                          const struct job_spec *s, bool changes)
 {
-    if (s->kind != JOB_KIND_TASKS && !user_may_use(u, cmd, ACL_ACCESS_READ, s->match, USER_KEYS_MATCHING))
+    if (s->kind != JOB_KIND_TASKS &&
+        !user_may_use(u, cmd, ACL_ACCESS_READ, s->match, USER_KEYS_MATCHING))
         return &s->match;
     if (s->query.op == JOB_OP_JOIN &&
         !user_may_use(u, cmd, ACL_ACCESS_READ, s->query.argument, USER_KEYS_MATCHING))
         return &s->query.argument;
-    if (s->into && changes && !user_may_use(u, cmd, ACL_ACCESS_WRITE, s->prefix, USER_KEYS_WITH_PREFIX))
+    if (s->into && changes &&
+        !user_may_use(u, cmd, ACL_ACCESS_WRITE, s->prefix, USER_KEYS_WITH_PREFIX))
         return &s->prefix;
     return NULL;
 }
@@ -142,14 +139,15 @@ static const struct bytes *forbidden_part(const struct user *u, const struct com
 /* A job's name is guarded as a key is, unless RUN has drawn it. Who has to do with a job must be
  * one who may read all that it reads; who submits or ends it, write what it writes. spec may be
  * NULL. */
-static bool is_permitted(struct node *n, uint32_t user_id, struct client *requester, const struct command *cmd,
-                enum job_op_kind op, struct bytes name, const struct job_spec *spec,
-                struct reply *out)
+static bool is_permitted(struct node *n, uint32_t user_id, struct client *requester,
+                         const struct command *cmd, enum job_op_kind op, struct bytes name,
+                         const struct job_spec *spec, struct reply *out)
 {
     const struct user *u = users_by_request_id(n->access.users, user_id);
     bool changes = op <= JOB_COMMAND_RUN || op == JOB_COMMAND_CANCEL || op == JOB_COMMAND_FORGET;
     if (!u) return true;
-    if (op != JOB_COMMAND_RUN && !user_may_use(u, cmd, changes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, name, USER_KEY))
+    if (op != JOB_COMMAND_RUN &&
+        !user_may_use(u, cmd, changes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, name, USER_KEY))
         return deny(n, u, cmd, requester, name, out);
     const struct bytes *wrong = spec ? forbidden_part(u, cmd, spec, changes) : NULL;
     return !wrong || deny(n, u, cmd, requester, op <= JOB_COMMAND_RUN ? *wrong : name, out);
@@ -241,8 +239,8 @@ static void on_result_fetched(void *ctx, struct buf *pairs, const char *error)
     if (error) return finish_with_error(c, error);
     c->pairs = *pairs;
     *pairs = (struct buf){0};
-    c->format_work.work =
-        (struct io_work){.run = format_result, .done = on_result_formatted, .ctx = c, .client_waiting = true};
+    c->format_work.work = (struct io_work){
+        .run = format_result, .done = on_result_formatted, .ctx = c, .client_waiting = true};
     budget_work_submit(c->node, &c->format_work);
 }
 
@@ -250,7 +248,8 @@ static void on_result_fetched(void *ctx, struct buf *pairs, const char *error)
 static void fetch_next_result(struct node *n)
 {
     struct job_request *first = NULL;
-    for (struct list *l = n->jobs->client_commands.prev; l != &n->jobs->client_commands; l = l->prev) {
+    for (struct list *l = n->jobs->client_commands.prev; l != &n->jobs->client_commands;
+         l = l->prev) {
         struct job_request *c = LIST_OF(l, struct job_request, link);
         if (c->fetching) return;
         if (c->winner) first = c;
@@ -261,7 +260,8 @@ static void fetch_next_result(struct node *n)
                                  on_result_fetched, first);
 }
 
-static void fetch_result(struct job_request *c, struct bytes record, const struct job_record_head *h)
+static void fetch_result(struct job_request *c, struct bytes record,
+                         const struct job_record_head *h)
 {
     struct job_task *task = mem_zalloc(JOB_TASKS_MAX * sizeof *task);
     struct job j;
@@ -272,11 +272,12 @@ static void fetch_result(struct job_request *c, struct bytes record, const struc
     for (uint32_t i = 0; valid && i < h->reduces; i++)
         c->winner[c->winners++] = (struct gather_winner){h->maps + i, task[h->maps + i].winner};
     mem_free(task);
-    valid ? fetch_next_result(c->node) : finish_with_error(c, "ERR the job's record is of another version");
+    valid ? fetch_next_result(c->node)
+          : finish_with_error(c, "ERR the job's record is of another version");
 }
 
-static void handle_result(struct job_request *c, const struct job_rows *rows, const struct job_spec *spec,
-                        const struct job_record_head *h)
+static void handle_result(struct job_request *c, const struct job_rows *rows,
+                          const struct job_spec *spec, const struct job_record_head *h)
 {
     struct reply out = reply_of(c);
     c->query = spec->kind == JOB_KIND_QUERY;
@@ -286,8 +287,9 @@ static void handle_result(struct job_request *c, const struct job_rows *rows, co
     } else if (h->phase == JOB_CANCELLED) {
         finish_with_error(c, "JOBFAILED the job was cancelled");
     } else if (h->phase != JOB_DONE) {
-        finish_with_error(c, "JOBRUNS the job has not ended; JOB WAIT waits for that, JOB STATUS shows how "
-                  "far it is");
+        finish_with_error(
+            c, "JOBRUNS the job has not ended; JOB WAIT waits for that, JOB STATUS shows how "
+               "far it is");
     } else if (spec->into) {
         reply_errorf(&out, "ERR the result is in the keys that begin with '%.*s'",
                      (int)spec->prefix.size, (const char *)spec->prefix.data);
@@ -354,8 +356,9 @@ static void on_cancel_or_forget_reply(void *ctx, struct parsed_reply got)
     struct job_request *c = ctx;
     struct reply out = reply_of(c);
     if (reply_is_integer(got, 0)) {
-        finish_with_error(c, c->op == JOB_COMMAND_FORGET ? "JOBRUNS the job has not ended: JOB CANCEL it first"
-                                         : "ERR the job has ended");
+        finish_with_error(c, c->op == JOB_COMMAND_FORGET
+                                 ? "JOBRUNS the job has not ended: JOB CANCEL it first"
+                                 : "ERR the job has ended");
     } else if (reply_is_integer(got, 1)) {
         reply_ok(&out);
         finish(c);
@@ -373,8 +376,8 @@ static void schedule_poll(struct job_request *c)
     c->poll_at = c->node->now + after;
 }
 
-static void handle_wait(struct job_request *c, const struct job_rows *rows, const struct job_spec *spec,
-                      const struct job_record_head *h)
+static void handle_wait(struct job_request *c, const struct job_rows *rows,
+                        const struct job_spec *spec, const struct job_record_head *h)
 {
     struct reply out = reply_of(c);
     if (h->phase < JOB_DONE && c->node->now < c->until) {
@@ -401,13 +404,14 @@ static void handle_rows(struct job_request *c, const struct job_rows *rows)
         return;
     }
     c->id = rows->job;
-    if (!is_permitted(c->node, c->r->user_id, c->r->client, c->r->command, c->op, rows->name, &spec, &out))
+    if (!is_permitted(c->node, c->r->user_id, c->r->client, c->r->command, c->op, rows->name, &spec,
+                      &out))
         return finish(c);
     switch ((enum job_op_kind)c->op) {
     case JOB_COMMAND_CANCEL:
     case JOB_COMMAND_FORGET:
-        jobs_call_numbers(c->node, "synod|job", c->op == JOB_COMMAND_CANCEL ? "CANCEL" : "FORGET", &c->id,
-                         1, (struct bytes){0}, on_cancel_or_forget_reply, c);
+        jobs_call_numbers(c->node, "synod|job", c->op == JOB_COMMAND_CANCEL ? "CANCEL" : "FORGET",
+                          &c->id, 1, (struct bytes){0}, on_cancel_or_forget_reply, c);
         return;
     case JOB_COMMAND_RESULT: handle_result(c, rows, &spec, &h); return;
     case JOB_COMMAND_RUN:
@@ -427,8 +431,9 @@ static void on_rows_reply(void *ctx, struct parsed_reply got)
     if (exists && job_rows_get(got.bytes, &rows))
         handle_rows(c, &rows);
     else if (got.type == REPLY_TYPE_NIL)
-        finish_with_error(c, "NOJOB there is no job of that name; JOB LIST and JOB HISTORY show which there "
-                  "are");
+        finish_with_error(
+            c, "NOJOB there is no job of that name; JOB LIST and JOB HISTORY show which there "
+               "are");
     else if (waits && c->node->now < c->until)
         schedule_poll(c); /* a leader is missing for a while */
     else
@@ -439,7 +444,7 @@ static void request_rows(struct job_request *c)
 {
     c->polls = false;
     jobs_call(c->node, "synod|job-read", (struct bytes[]){BYTES("GET"), buf_bytes(&c->name)}, 2,
-             on_rows_reply, c);
+              on_rows_reply, c);
 }
 
 static void on_submit_reply(void *ctx, struct parsed_reply got)
@@ -468,7 +473,8 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
     struct job_summary s;
     size_t count = 0;
     const struct user *u = users_by_request_id(c->node->access.users, c->r->user_id);
-    bool sees_all = !u || user_may_use(u, c->r->command, ACL_ACCESS_READ, BYTES(""), USER_KEYS_WITH_PREFIX);
+    bool sees_all =
+        !u || user_may_use(u, c->r->command, ACL_ACCESS_READ, BYTES(""), USER_KEYS_WITH_PREFIX);
     if (got.type != REPLY_TYPE_ARRAY) {
         finish_with_outcome(c, got);
         return;
@@ -476,7 +482,8 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
     for (struct parsed_reply row; reply_parse_next(&got, &row);) {
         bool valid = job_summary_get(row.bytes, &s);
         if (!valid || (s.phase >= JOB_DONE) != (c->op == JOB_COMMAND_HISTORY)) continue;
-        if (!sees_all && !user_may_use(u, c->r->command, ACL_ACCESS_READ, s.name, USER_KEY)) continue;
+        if (!sees_all && !user_may_use(u, c->r->command, ACL_ACCESS_READ, s.name, USER_KEY))
+            continue;
         if (!sees_all) s.error.size = 0; /* it may name any key; STATUS knows which the job reads */
         count++;
         reply_map(&to, 10);
@@ -508,14 +515,14 @@ void job_commands_tick(struct node *n)
 }
 
 static struct job_request *job_request_new(struct client *client, const struct command *cmd,
-                                   const struct cmd_args *a, enum job_op_kind op)
+                                           const struct cmd_args *a, enum job_op_kind op)
 {
     struct job_request *c = mem_zalloc(sizeof *c);
     *c = (struct job_request){.node = client->node,
-                          .r = request_new_parent(client, cmd, a),
-                          .op = (uint8_t)op,
-                          .began = client->node->now,
-                          .until = UINT64_MAX};
+                              .r = request_new_parent(client, cmd, a),
+                              .op = (uint8_t)op,
+                              .began = client->node->now,
+                              .until = UINT64_MAX};
     c->r->children = 1; /* it has its own end */
     list_push(&c->node->jobs->client_commands, &c->link);
     return c;
@@ -538,16 +545,18 @@ static void submit(struct client *client, const struct command *cmd, const struc
     }
     if (client->node->config.scripting_disabled && spec.kind != JOB_KIND_QUERY)
         return reply_error(out, SCRIPT_DISABLED);
-    if (!is_permitted(client->node, client->user_id, client, cmd, op, spec.name, &spec, out)) return;
+    if (!is_permitted(client->node, client->user_id, client, cmd, op, spec.name, &spec, out))
+        return;
     if (run) {
-        (void)snprintf(random_name, sizeof random_name, "run:%016" PRIx64, prng_u64(&client->node->random));
+        (void)snprintf(random_name, sizeof random_name, "run:%016" PRIx64,
+                       prng_u64(&client->node->random));
         spec.name = bytes_str(random_name);
     }
     job_spec_encode(&spec, &encoded);
     struct job_request *c = job_request_new(client, cmd, a, op);
     buf_append_bytes(&c->name, spec.name);
     jobs_call(c->node, "synod|job", (struct bytes[]){BYTES("NEW"), spec.name, buf_bytes(&encoded)},
-             3, on_submit_reply, c);
+              3, on_submit_reply, c);
     buf_deinit(&encoded);
 }
 
@@ -570,7 +579,8 @@ static void job_command(struct local_context *l)
     }
     if (op == JOB_COMMAND_WAIT && !get_timeout(l->a, &ms, l->out)) return;
     bool lists = op == JOB_COMMAND_LIST || op == JOB_COMMAND_HISTORY;
-    if (!lists && !is_permitted(l->n, l->c->user_id, l->c, l->cmd, op, l->a->v[2], NULL, l->out)) return;
+    if (!lists && !is_permitted(l->n, l->c->user_id, l->c, l->cmd, op, l->a->v[2], NULL, l->out))
+        return;
     struct job_request *c = job_request_new(l->c, l->cmd, l->a, (enum job_op_kind)op);
     if (lists) {
         jobs_call(c->node, "synod|job-read", &BYTES("LIST"), 1, on_list_reply, c);

@@ -1,7 +1,8 @@
 /* MULTI, EXEC, DISCARD, WATCH, UNWATCH. Commands are queued here, at the client's node; EXEC sends
- * them to the leader of their group as one command (redis/command/multi.h), where they are evaluated
- * together and become one entry of its log; those of several groups are evaluated here (txn_coordinator.c).
- * What the node answers by itself (PING) is answered when EXEC comes, and travels as a reply. */
+ * them to the leader of their group as one command (redis/command/multi.h), where they are
+ * evaluated together and become one entry of its log; those of several groups are evaluated here
+ * (txn_coordinator.c). What the node answers by itself (PING) is answered when EXEC comes, and
+ * travels as a reply. */
 #include "node/frontend/frontend.h"
 #include "base/mem.h"
 #include "base/sha1.h"
@@ -12,15 +13,15 @@
 
 #include <string.h>
 
-#define ITEMS_MAX    (32u << 20) /* bytes of all commands together */
-#define GROWTH_MAX   (8u << 20)  /* bytes that replies of this node may add to them */
-#define COUNT_MAX    (RESP_ARGS_MAX - 3)
-#define WATCH_MAX    (4u << 20) /* bytes of what a connection watches: they travel with its EXEC */
-#define WATCH_OVERHEAD_BYTES 32         /* at most, without the key itself (redis/command/multi.h) */
+#define ITEMS_MAX            (32u << 20) /* bytes of all commands together */
+#define GROWTH_MAX           (8u << 20)  /* bytes that replies of this node may add to them */
+#define COUNT_MAX            (RESP_ARGS_MAX - 3)
+#define WATCH_MAX            (4u << 20) /* bytes of what a connection watches: they travel with its EXEC */
+#define WATCH_OVERHEAD_BYTES 32 /* at most, without the key itself (redis/command/multi.h) */
 
 struct multi {
     bool active, failed; /* broken: a command was refused, so EXEC will be */
-    uint32_t flags;  /* of all commands, or'ed */
+    uint32_t flags;      /* of all commands, or'ed */
     bool selects;
     uint8_t selected; /* by the last SELECT among them */
     uint32_t count;
@@ -84,7 +85,8 @@ void multi_queue(struct client *c, const struct command *cmd, const struct cmd_a
         buf_blob(&m->items, buf_bytes(&item));
         m->count++;
         m->flags |= cmd->flags;
-        if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a)) m->flags |= CMD_PAUSED;
+        if (cmd->kind == CMD_IS_FCALL || dispatch_is_pausable_write(c->node, cmd, a))
+            m->flags |= CMD_PAUSED;
         reply_simple(out, "QUEUED");
     } else {
         m->failed = true;
@@ -150,7 +152,8 @@ struct exec_databases {
 
 /* What the node itself answers becomes a reply, in `own`; the others stay, and so does a SELECT
  * that leads away from where the first of them is. */
-static void run_local_item(struct client *c, struct bytes *item, struct buf *own, struct exec_databases *dbs)
+static void run_local_item(struct client *c, struct bytes *item, struct buf *own,
+                           struct exec_databases *dbs)
 {
     struct buf storage = {0};
     struct cmd_args a;
@@ -171,8 +174,8 @@ static void run_local_item(struct client *c, struct bytes *item, struct buf *own
 
 /* Fills in the items of `a` from the queued ones. Returns false, after writing an error, if the
  * replies of this node grow too large: a short command such as COMMAND DOCS has a long reply. */
-static bool run_local_items(struct client *c, struct bytes queued, struct cmd_args *a, struct buf *own,
-                         struct exec_databases *dbs, struct reply *out)
+static bool run_local_items(struct client *c, struct bytes queued, struct cmd_args *a,
+                            struct buf *own, struct exec_databases *dbs, struct reply *out)
 {
     struct reader r = reader_of(queued);
     size_t growth = 0;
@@ -241,8 +244,8 @@ void multi_on_exec_reply(struct request *r)
 }
 
 /* What is queued has a script's code in place of its name. Makes `a` what was asked. */
-static const struct command *original_command(const struct client *c, uint8_t db, struct cmd_args *a,
-                                      char sha[SHA1_HEX])
+static const struct command *original_command(const struct client *c, uint8_t db,
+                                              struct cmd_args *a, char sha[SHA1_HEX])
 {
     const struct command *cmd = command_find(a, NULL);
     const uint8_t *end =
@@ -395,7 +398,8 @@ void multi_on_watch_reply(struct request *r)
 {
     struct parsed_reply got = request_outcome(r), watch;
     if (got.status != REPLY_STATUS_OK) return;
-    while (reply_parse_next(&got, &watch)) buf_append_bytes(&multi_of(r->client)->watches, watch.bytes);
+    while (reply_parse_next(&got, &watch))
+        buf_append_bytes(&multi_of(r->client)->watches, watch.bytes);
     buf_clear(&r->reply);
     reply_ok(&(struct reply){&r->reply, r->version});
 }

@@ -13,8 +13,8 @@ static void confirm(const struct local_context *l, struct request *r, const stru
     reply_bulk_str(&out, l->cmd->name);
     name ? reply_bulk(&out, *name) : reply_nil(&out);
     reply_i64(&out, l->handler->variant == TOPIC_SHARD ? subscriber_count(l->c, TOPIC_SHARD)
-                                                : subscriber_count(l->c, TOPIC_CHANNEL) +
-                                                      subscriber_count(l->c, TOPIC_PATTERN));
+                                                       : subscriber_count(l->c, TOPIC_CHANNEL) +
+                                                             subscriber_count(l->c, TOPIC_PATTERN));
 }
 
 /* No message overtakes it, and CLIENT REPLY does not silence it. */
@@ -97,8 +97,8 @@ static void numsub(struct local_context *l)
     reply_array(l->out, 2 * (size_t)(l->a->count - 2));
     for (uint32_t i = 2; i < l->a->count; i++) {
         reply_bulk(l->out, l->a->v[i]);
-        reply_i64(l->out,
-                  subscribers(l, topic_find(l->n->pubsub, (uint8_t)l->handler->variant, l->a->v[i])));
+        reply_i64(l->out, subscribers(l, topic_find(l->n->pubsub, (uint8_t)l->handler->variant,
+                                                    l->a->v[i])));
     }
 }
 

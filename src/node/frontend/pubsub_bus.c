@@ -14,9 +14,10 @@
 #include "base/mem.h"
 
 #define FRAME_BYTES (32u << 10)
-#define ITERATION_STEPS_MAX  2000000     /* (base/glob.h) of routing notices, and again of delivering them */
-#define LAG_BYTES   (4u << 20)  /* wait here, or for a peer: then publishers do */
-#define QUEUE_MAX   (64u << 20) /* ... and then notices are dropped */
+#define ITERATION_STEPS_MAX                                                                        \
+    2000000 /* (base/glob.h) of routing notices, and again of delivering them */
+#define LAG_BYTES          (4u << 20)  /* wait here, or for a peer: then publishers do */
+#define QUEUE_MAX          (64u << 20) /* ... and then notices are dropped */
 #define STARTUP_CONNECT_NS (1000 * MS) /* of its start a node has met all that live */
 
 /* ---- to other nodes ---- */
@@ -59,9 +60,11 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
     struct pubsub_peer *pp = &bus->peer[p->id];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
-    for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(MUTANT_SUBSCRIPTIONS_NOT_RESENT); kind++)
+    for (int kind = 0; fresh && kind < TOPIC_KINDS && !MUTANT(MUTANT_SUBSCRIPTIONS_NOT_RESENT);
+         kind++)
         for (struct list *l = bus->topics[kind].next; l != &bus->topics[kind]; l = l->next)
-            if (LIST_OF(l, struct topic, link)->local_count) send_count(p, LIST_OF(l, struct topic, link));
+            if (LIST_OF(l, struct topic, link)->local_count)
+                send_count(p, LIST_OF(l, struct topic, link));
     for (struct list *l = bus->changed.next; l != &bus->changed; l = l->next)
         send_count(p, LIST_OF(l, struct topic, changed));
     if (!fresh && !pp->ack_due && !bus->round_due) return;
@@ -115,7 +118,8 @@ bool pubsub_is_lagging(const struct node *n)
     bool just_started = n->now < n->started_at + STARTUP_CONNECT_NS;
     for (uint16_t i = 1; i <= n->node_id_max; i++) {
         const struct peer *p = n->peers[i];
-        if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES || n->pubsub->peer[i].lagging : just_started))
+        if (p && (p->out_ready ? backlog_bytes(p) > LAG_BYTES || n->pubsub->peer[i].lagging
+                               : just_started))
             return true;
     }
     return n->pubsub->lagging;
@@ -139,7 +143,8 @@ static void receive_round(struct peer *p, struct reader *r)
     pp->ack_due |= round != pp->received_round;
     pp->received_round = round;
     uint64_t echoed = reader_u64(r);
-    pp->acked_round = echoed <= p->node->pubsub_round ? echoed : 0; /* a later round is from before a restart */
+    pp->acked_round =
+        echoed <= p->node->pubsub_round ? echoed : 0; /* a later round is from before a restart */
     uint8_t flags = reader_u8(r);
     pp->lagging = flags & 1;
     p->node->invalidation.enabled |= pp->tracking = flags & 2;
@@ -171,7 +176,8 @@ static void forget_node(struct pubsub_bus *bus, uint16_t node)
         for (struct list *l = bus->topics[kind].next, *next; l != &bus->topics[kind]; l = next) {
             struct topic *t = LIST_OF(l, struct topic, link);
             next = l->next;
-            if (node < t->nodes && t->count_by_node[node]) topic_set_remote_count(bus, t->kind, t->name, node, 0);
+            if (node < t->nodes && t->count_by_node[node])
+                topic_set_remote_count(bus, t->kind, t->name, node, 0);
         }
     bus->peer[node].received_round = bus->peer[node].acked_round = 0;
     bus->tracking_resync = true;
@@ -206,7 +212,8 @@ static void deliver_to(void *ctx, struct topic *t)
     for (struct list *l = t->subscriptions.next; l != &t->subscriptions; l = l->next) {
         struct client *c = LIST_OF(l, struct subscription, topic_link)->client;
         d->text.data[0] = c->version == 3 ? '>' : '*'; /* all else is alike */
-        if (!c->user_id || notify_may_receive(c->user, &d->message)) client_push_or_close(c, buf_bytes(&d->text));
+        if (!c->user_id || notify_may_receive(c->user, &d->message))
+            client_push_or_close(c, buf_bytes(&d->text));
     }
     d->steps -= (int64_t)(t->local_count * (20 + d->text.size / 8));
 }
@@ -240,8 +247,9 @@ struct request *pubsub_reply_after_sync(struct client *c, const struct command *
 static bool all_acked(struct node *n, uint64_t round)
 {
     for (uint16_t i = 1; i <= n->node_id_max && !MUTANT(MUTANT_SUBSCRIBED_EARLY); i++) {
-        bool counts = connected_peer(n, i) ? node_is_reachable(n, i)
-                                    : n->peers[i] && n->now < n->started_at + STARTUP_CONNECT_NS;
+        bool counts = connected_peer(n, i)
+                          ? node_is_reachable(n, i)
+                          : n->peers[i] && n->now < n->started_at + STARTUP_CONNECT_NS;
         if (counts && n->pubsub->peer[i].acked_round < round) return false;
     }
     return true;
@@ -310,7 +318,8 @@ static void flush_invalidations(struct node *n)
         if (acked_round < all_acked_round) all_acked_round = acked_round;
         n->invalidation.enabled = true;
     }
-    if (all_acked_round > n->invalidation.acked_round) n->invalidation.acked_round = all_acked_round, n->replies_ready = true;
+    if (all_acked_round > n->invalidation.acked_round)
+        n->invalidation.acked_round = all_acked_round, n->replies_ready = true;
     buf_deinit(&n->invalidation.keys);
 }
 

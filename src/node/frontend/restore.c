@@ -1,6 +1,6 @@
 /* RESTORE, at the node that a client is connected to: its payload becomes the commands that make
- * the value (redis/types/dump.h), in a process that has nothing to lose (job/restore_worker.h). Meanwhile the
- * client's command stays unread, and comes again, as with scripts. */
+ * the value (redis/types/dump.h), in a process that has nothing to lose (job/restore_worker.h).
+ * Meanwhile the client's command stays unread, and comes again, as with scripts. */
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "node/frontend/frontend.h"
@@ -34,7 +34,8 @@ void restore_free_all(struct node *n)
 static void run(void *ctx)
 {
     struct restore_task *u = ctx;
-    u->result = restore_worker_parse(u->node->tasks->restore_worker, buf_bytes(&u->payload), u->now_ms, &u->commands);
+    u->result = restore_worker_parse(u->node->tasks->restore_worker, buf_bytes(&u->payload),
+                                     u->now_ms, &u->commands);
 }
 
 static void done(void *ctx)

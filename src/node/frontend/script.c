@@ -1,6 +1,6 @@
 /* EVALSHA and FCALL, at the node that a client is connected to: the command that travels carries
- * the code (redis/command/script.h). What is not known here is asked of group 0, which has all that was
- * loaded; meanwhile the client's command stays unread, and comes again (client.c).
+ * the code (redis/command/script.h). What is not known here is asked of group 0, which has all that
+ * was loaded; meanwhile the client's command stays unread, and comes again (client.c).
  *
  * A body never changes, so one that is known is used. Libraries do change: what this node knows of
  * them is used for FRESH after it was asked for, and no longer; and never if a client of this node
@@ -12,7 +12,7 @@
 
 #include <stdlib.h>
 
-#define LIBRARY_CACHE_NS      (1000 * MS)
+#define LIBRARY_CACHE_NS (1000 * MS)
 #define FETCH_TIMEOUT_NS (5000 * MS)
 
 #define SCRIPT_LOG_BURST    100 /* lines of all scripts at once, and then one line per interval */
@@ -100,9 +100,11 @@ void script_client_closed(struct client *c)
     }
 }
 
-static void send_to_meta_group(struct node *n, const char *name, struct bytes arg, router_done_fn *done, void *ctx)
+static void send_to_meta_group(struct node *n, const char *name, struct bytes arg,
+                               router_done_fn *done, void *ctx)
 {
-    router_send(n, 0, &(struct router_command){name, &arg, 1, done, ctx, NULL, NULL, FETCH_TIMEOUT_NS});
+    router_send(n, 0,
+                &(struct router_command){name, &arg, 1, done, ctx, NULL, NULL, FETCH_TIMEOUT_NS});
 }
 
 /* ---- libraries ---- */
@@ -208,8 +210,9 @@ static enum resolve_result resolve_function(struct client *c, struct bytes *name
         return RESOLVE_STALLED;
     }
     if (!found) {
-        /* The leader runs the text after a line feed as the library's code (redis/command/script.h), so
-         * none may come from the client. Without one it answers "Function not found". */
+        /* The leader runs the text after a line feed as the library's code
+         * (redis/command/script.h), so none may come from the client. Without one it answers
+         * "Function not found". */
         const uint8_t *line_feed = name->size ? memchr(name->data, '\n', name->size) : NULL;
         if (line_feed) name->size = (size_t)(line_feed - name->data);
         return RESOLVE_READY;

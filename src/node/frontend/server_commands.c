@@ -1,6 +1,6 @@
 /* Commands that a node answers by itself: the connection, the server, its settings. Found by full
- * name in a table of functions; the larger families have files of their own (info.c, cluster_command.c,
- * status.c). */
+ * name in a table of functions; the larger families have files of their own (info.c,
+ * cluster_command.c, status.c). */
 #include "node/frontend/server_commands.h"
 #include "node/frontend/frontend.h"
 #include "base/assert.h"
@@ -301,7 +301,7 @@ static void local_shutdown(struct local_context *l)
         reply_error(l->out, ERR_SYNTAX);
     } else if (options == ABORT) {
         reply_error(l->out, l->n->shutdown_requested ? "ERR the shutdown has begun, and goes on"
-                                                 : "ERR No shutdown in progress.");
+                                                     : "ERR No shutdown in progress.");
     } else {
         l->n->shutdown_requested = true;
         l->c->closing = true;
@@ -619,11 +619,13 @@ static void bind_help(void *ctx, const struct command *cmd)
 
 void local_handlers_init(struct node *n)
 {
-    const struct local_handler *all[] = {server_handlers,         acl_handlers,      audit_handlers, client_handlers,
-                                     cluster_handlers, config_handlers,   job_handlers,   shutdown_handlers,
-                                     pubsub_handlers,  snapshot_handlers, tracking_handlers};
+    const struct local_handler *all[] = {server_handlers,   acl_handlers,      audit_handlers,
+                                         client_handlers,   cluster_handlers,  config_handlers,
+                                         job_handlers,      shutdown_handlers, pubsub_handlers,
+                                         snapshot_handlers, tracking_handlers};
     n->server_commands = mem_zalloc(command_rows() * sizeof *n->server_commands);
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
-        for (const struct local_handler *row = all[i]; row->name; row++) bind_handler(n, row->name, row);
+        for (const struct local_handler *row = all[i]; row->name; row++)
+            bind_handler(n, row->name, row);
     (void)command_children(NULL, bind_help, n);
 }

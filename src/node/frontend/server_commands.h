@@ -41,16 +41,18 @@ typedef void local_fn(struct local_context *l);
 struct local_handler {
     const char *name; /* in full: "client|id" */
     local_fn *fn;
-    int variant;         /* for a function that serves several rows, */
+    int variant;      /* for a function that serves several rows, */
     const char *text; /* ... or this */
 };
-extern const struct local_handler acl_handlers[], audit_handlers[], client_handlers[], cluster_handlers[],
-    config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[], snapshot_handlers[],
-    tracking_handlers[];
+extern const struct local_handler acl_handlers[], audit_handlers[], client_handlers[],
+    cluster_handlers[], config_handlers[], job_handlers[], shutdown_handlers[], pubsub_handlers[],
+    snapshot_handlers[], tracking_handlers[];
 
-/* Answers by what the map's keeper says to these words, once all nodes have it (cluster_config.c). */
+/* Answers by what the map's keeper says to these words, once all nodes have it (cluster_config.c).
+ */
 void cluster_config_change(struct local_context *l, struct bytes *args, uint32_t count);
 
-void acl_set_default_password(struct local_context *l, struct bytes password); /* of `default`; empty: none */
+void acl_set_default_password(struct local_context *l,
+                              struct bytes password); /* of `default`; empty: none */
 
 #endif

@@ -4,10 +4,10 @@
  * then ends: so nothing was done of what a client has no answer to. */
 #include "node/frontend/server_commands.h"
 
-#define MOVE_SECONDS  2 /* that clients, and leaderships, have to go elsewhere */
-#define FINISH_TIMEOUT_NS (2000 * MS)
-#define TXN_START_TIMEOUT_NS  (1000 * MS) /* a queued transaction needs the rest to finish */
-#define QUIET_PERIOD_NS     (50 * MS)   /* no peer has asked: all know that it leads nothing */
+#define MOVE_SECONDS         2 /* that clients, and leaderships, have to go elsewhere */
+#define FINISH_TIMEOUT_NS    (2000 * MS)
+#define TXN_START_TIMEOUT_NS (1000 * MS) /* a queued transaction needs the rest to finish */
+#define QUIET_PERIOD_NS      (50 * MS)   /* no peer has asked: all know that it leads nothing */
 
 static void maint_notifications(struct local_context *l)
 {
@@ -16,11 +16,14 @@ static void maint_notifications(struct local_context *l)
         return reply_error(l->out, ERR_SYNTAX);
     if (on && l->c->version != 3)
         return reply_error(l->out, "ERR notifications are pushed, which takes RESP3: say HELLO 3");
-    l->c->handoff = !on ? CLIENT_HANDOFF_OFF : arg_is(l, 4, "none") ? CLIENT_HANDOFF_NO_ADDRESS : CLIENT_HANDOFF_ON;
+    l->c->handoff = !on                    ? CLIENT_HANDOFF_OFF
+                    : arg_is(l, 4, "none") ? CLIENT_HANDOFF_NO_ADDRESS
+                                           : CLIENT_HANDOFF_ON;
     reply_ok(l->out);
 }
 
-const struct local_handler shutdown_handlers[] = {{"client|maint_notifications", maint_notifications}, {0}};
+const struct local_handler shutdown_handlers[] = {
+    {"client|maint_notifications", maint_notifications}, {0}};
 
 /* Clients spread over all that can take them. 0: there is none. */
 static uint16_t pick_target_node(struct node *n, const struct client *c)
@@ -52,7 +55,7 @@ static void send_moving(struct client *c, uint16_t target)
     reply_i64(&out, c->node->wall_ms); /* a number that rises, from node to node too */
     reply_i64(&out, MOVE_SECONDS);
     c->handoff == CLIENT_HANDOFF_ON ? reply_bulk_str(&out, client_address_of(c, target).text)
-                             : reply_nil(&out);
+                                    : reply_nil(&out);
     client_push(c, buf_bytes(&text));
     buf_deinit(&text);
     c->handoff = CLIENT_HANDOFF_SENT;
@@ -61,7 +64,8 @@ static void send_moving(struct client *c, uint16_t target)
 uint32_t shutdown_notify_clients(struct node *n)
 {
     uint32_t notified = 0;
-    if (n->config.redirect || n->config.no_client_handoff) return 0; /* those have a map of their own */
+    if (n->config.redirect || n->config.no_client_handoff)
+        return 0; /* those have a map of their own */
     for (struct list *l = n->clients.next; l != &n->clients; l = l->next) {
         struct client *c = LIST_OF(l, struct client, link);
         bool opted_in = c->handoff == CLIENT_HANDOFF_ON || c->handoff == CLIENT_HANDOFF_NO_ADDRESS;
@@ -121,7 +125,8 @@ bool node_stop(struct node *n)
     if (!node_every(n, &v->check_at, TICK)) return false;
     bool leads = transfer_leaderships(n);
     if (n->client_listener) {
-        if ((shutdown_notify_clients(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS) return false;
+        if ((shutdown_notify_clients(n) || leads) && n->now < v->since + MOVE_SECONDS * 1000 * MS)
+            return false;
         io_unlisten(n->io, n->client_listener);
         if (n->tls_listener) io_unlisten(n->io, n->tls_listener);
         n->client_listener = n->tls_listener = NULL;

@@ -1,5 +1,6 @@
-/* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/internals/snapshots.md). What there is
- * is said by rows in group 0; what is in it, by the states that this node keeps (snapshot_pin.c). */
+/* SNAPSHOT CREATE, LIST, INFO, RENEW, DROP, SPLITS, SCAN, PART (docs/internals/snapshots.md). What
+ * there is is said by rows in group 0; what is in it, by the states that this node keeps
+ * (snapshot_pin.c). */
 #include "node/coordinator/snapshot_read.h"
 #include "base/mem.h"
 #include "node/frontend/server_commands.h"
@@ -100,7 +101,8 @@ static void on_lookup_reply(void *ctx, struct parsed_reply got)
     mem_free(q);
 }
 
-static struct request *new_request(struct client *c, const struct command *cmd, const struct cmd_args *a)
+static struct request *new_request(struct client *c, const struct command *cmd,
+                                   const struct cmd_args *a)
 {
     struct request *r = request_new_parent(c, cmd, a);
     r->children = 1; /* it has its own end */
@@ -110,8 +112,8 @@ static struct request *new_request(struct client *c, const struct command *cmd, 
 /* Sends GET, DROP or RENEW for the client's snapshot to group 0, and passes the row to `take`.
  * ttl_ms is 0 except for RENEW. */
 static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_ms,
-                    void (*handle)(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
-                                 struct reply *out))
+                        void (*handle)(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
+                                       struct reply *out))
 {
     uint64_t snapshot_id;
     if (!get_name(l->a, &snapshot_id, l->out)) return;
@@ -122,8 +124,8 @@ static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_
     buf_u64(&numbers, ttl_ms);
     struct bytes arg[] = {bytes_str(verb), bytes_of(numbers.data, 8),
                           bytes_of(numbers.data + 8, 8)};
-    router_send_args(l->n, 0, strcmp(verb, "GET") == 0 ? "synod|snapshot-read" : "synod|snapshot", arg,
-             ttl_ms ? 3 : 2, on_lookup_reply, q);
+    router_send_args(l->n, 0, strcmp(verb, "GET") == 0 ? "synod|snapshot-read" : "synod|snapshot",
+                     arg, ttl_ms ? 3 : 2, on_lookup_reply, q);
     buf_deinit(&numbers);
 }
 
@@ -146,7 +148,8 @@ static void put_head(const struct node *n, const struct db_snapshot_meta *s, str
 }
 #define HEAD_PAIRS 6
 
-static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
+static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
+                        struct reply *out)
 {
     if (!s) {
         reply_no_snapshot(out);
@@ -155,16 +158,19 @@ static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta
     reply_map(out, HEAD_PAIRS + 2);
     put_head(q->node, s, out);
     reply_bulk_str(out, "coordinator"), reply_i64(out, s->node);
-    reply_bulk_str(out, "transactions"), reply_i64(out, (int64_t)(s->committed_txns.size / DB_SNAPSHOT_TXN_ID_BYTES));
+    reply_bulk_str(out, "transactions"),
+        reply_i64(out, (int64_t)(s->committed_txns.size / DB_SNAPSHOT_TXN_ID_BYTES));
 }
 
-static void handle_drop(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
+static void handle_drop(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
+                        struct reply *out)
 {
     reply_i64(out, s != NULL);
     if (s) db_snapshot_release(q->node, q->snapshot_id);
 }
 
-static void handle_renew(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
+static void handle_renew(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
+                         struct reply *out)
 {
     (void)q;
     if (s)
@@ -219,7 +225,8 @@ static void put_nodes(const struct client *c, uint32_t group, uint32_t rotation,
     if (followers < count) reply_bulk_str(out, client_address_of(c, node[followers]).text);
 }
 
-static void handle_splits(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out)
+static void handle_splits(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
+                          struct reply *out)
 {
     int64_t wanted = 1;
     size_t count = 0;
@@ -287,7 +294,8 @@ static void scan_free(struct scan *s)
 
 void snapshot_scans_free(struct node *n)
 {
-    while (!list_empty(&n->snapshot_scans)) scan_free(LIST_OF(n->snapshot_scans.next, struct scan, link));
+    while (!list_empty(&n->snapshot_scans))
+        scan_free(LIST_OF(n->snapshot_scans.next, struct scan, link));
 }
 
 static bool scan_filter(void *ctx, struct bytes key, uint8_t type)
@@ -308,14 +316,14 @@ static void scan_run(void *ctx)
         s->result = snapshot_read_value_part(s->stream, s->r->args.v[4], &s->of_value, &s->records);
         return;
     }
-    struct db_snapshot_read_options options = {.count = s->options.count,
-                               .bytes_max = SCAN_BYTES,
-                               .value_max = s->dumps ? PART_BYTES
-                                                     : SNAPSHOT_VALUE_MAX / 2, /* fits a frame */
-                               .no_values = !s->values && !s->dumps,
-                               .dumps = s->dumps,
-                               .filter = scan_filter,
-                               .ctx = s};
+    struct db_snapshot_read_options options = {
+        .count = s->options.count,
+        .bytes_max = SCAN_BYTES,
+        .value_max = s->dumps ? PART_BYTES : SNAPSHOT_VALUE_MAX / 2, /* fits a frame */
+        .no_values = !s->values && !s->dumps,
+        .dumps = s->dumps,
+        .filter = scan_filter,
+        .ctx = s};
     s->result = snapshot_read_batch(s->stream, &s->cursor, &options, &s->records);
 }
 
@@ -487,8 +495,9 @@ static void part(struct local_context *l)
     if (slot < lo || slot >= hi) return reply_error(l->out, "ERR the key is not of that split");
     if (!bytes_to_i64(l->a->v[5], &from) || from < 0) return reply_error(l->out, ERR_NOT_INTEGER);
     struct scan *s = mem_zalloc(sizeof *s);
-    *s = (struct scan){
-        .node = l->c->node, .part = true, .of_value = {.from = (uint64_t)from, .bytes_max = PART_BYTES}};
+    *s = (struct scan){.node = l->c->node,
+                       .part = true,
+                       .of_value = {.from = (uint64_t)from, .bytes_max = PART_BYTES}};
     s->r = new_request(l->c, l->cmd, l->a);
     list_push(&s->node->snapshot_scans, &s->link);
     snapshot_open(s->node, snapshot_id, lo, hi, scan_opened, s);
@@ -510,7 +519,8 @@ static void databases(struct local_context *l)
 static void create(struct local_context *l)
 {
     uint64_t ttl_ms;
-    if (get_ttl(l->a, &ttl_ms, l->out)) db_snapshot_create(l->n, new_request(l->c, l->cmd, l->a), ttl_ms, 0);
+    if (get_ttl(l->a, &ttl_ms, l->out))
+        db_snapshot_create(l->n, new_request(l->c, l->cmd, l->a), ttl_ms, 0);
 }
 
 static void info(struct local_context *l)

@@ -56,7 +56,8 @@ static const char *node_state(struct node *n, uint16_t id)
     bool here = id == n->identity.node;
     if (here ? n->health.slow_wal.unhealthy : n->peers[id]->report.slow_wal) return "slow";
     if (here ? n->health.disk_full.unhealthy : n->peers[id]->report.disk_full) return "full";
-    return (here ? n->health.partitioned.unhealthy : n->peers[id]->report.partitioned) ? "cut" : "up";
+    return (here ? n->health.partitioned.unhealthy : n->peers[id]->report.partitioned) ? "cut"
+                                                                                       : "up";
 }
 
 static json_t *node_json(struct node *n, uint16_t id)
@@ -175,8 +176,10 @@ static json_t *group_json(struct group *g)
         "{s:i, s:[[i,i]], s:i, s:s, s:I, s:I, s:I, s:o}", "id", (int)g->id, "slots", g->slot_lo,
         g->slot_hi - 1, "leader", (int)availability_leader(g), "ballot", ballot, "chosen",
         (json_int_t)chosen, "keys",
-        (json_int_t)(g->shard ? (uint64_t)g->shard->keys : placement_driver_group_keys(g->node, g->id)),
-        "ops_per_s", (json_int_t)(g->leading ? g->load_rate : placement_driver_group_load(g->node, g->id)),
+        (json_int_t)(g->shard ? (uint64_t)g->shard->keys
+                              : placement_driver_group_keys(g->node, g->id)),
+        "ops_per_s",
+        (json_int_t)(g->leading ? g->load_rate : placement_driver_group_load(g->node, g->id)),
         "replicas", replicas);
     if (json_array_size(target))
         json_object_set_new(j, "target", target);
@@ -198,7 +201,8 @@ static bool group_exists(const struct group *g)
 static bool member_is_healthy(struct group *g, const struct paxos_member *m)
 {
     const struct group_peer *gp = g->px ? group_peer(g, m->node) : NULL;
-    bool suspect = m->node == g->node->identity.node ? g->suspect != REPLICA_HEALTHY : gp && gp->suspect;
+    bool suspect =
+        m->node == g->node->identity.node ? g->suspect != REPLICA_HEALTHY : gp && gp->suspect;
     return node_is_up(g->node, m->node) && !suspect;
 }
 
@@ -230,8 +234,8 @@ void status_json(struct node *n, struct buf *out)
         json_pack("{s:{s:s, s:s, s:I, s:s, s:i, s:i, s:I, s:i, s:I, s:I}, s:o, s:o}", "cluster",
                   "id", id, "version", SYNOD_VERSION, "epoch", (json_int_t)n->ring.epoch, "state",
                   cluster_state(n), "self", (int)n->identity.node, "replicas",
-                  (int)n->ring.replicas, "grace_ms", (json_int_t)n->ring.dead_node_timeout_ms, "moves_max",
-                  (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys,
+                  (int)n->ring.replicas, "grace_ms", (json_int_t)n->ring.dead_node_timeout_ms,
+                  "moves_max", (int)n->ring.moves_max, "split_keys", (json_int_t)n->ring.split_keys,
                   "states_kept", (json_int_t)n->pin_count, "nodes", nodes, "groups", groups);
     if (n->host_info.certificate_expiry_s)
         json_object_set_new(json_object_get(whole, "cluster"), "certificate_ends",

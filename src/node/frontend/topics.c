@@ -44,18 +44,21 @@ void topic_free_if_unused(struct pubsub_bus *p, struct topic *t)
     mem_free(t);
 }
 
-void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes name, uint16_t node, uint32_t count)
+void topic_set_remote_count(struct pubsub_bus *p, uint8_t kind, struct bytes name, uint16_t node,
+                            uint32_t count)
 {
     struct topic *t = topic_of(p, kind, name);
-    if (node >= t->nodes) t->count_by_node = mem_realloc(t->count_by_node, (node + 1u) * sizeof *t->count_by_node);
+    if (node >= t->nodes)
+        t->count_by_node = mem_realloc(t->count_by_node, (node + 1u) * sizeof *t->count_by_node);
     while (t->nodes <= node) t->count_by_node[t->nodes++] = 0;
     t->remote_count += count - t->count_by_node[node];
     t->count_by_node[node] = count;
     topic_free_if_unused(p, t);
 }
 
-bool topics_search(const struct pubsub_bus *p, struct topic_search *s, const struct message *message,
-                   int64_t *steps, void (*each)(void *ctx, struct topic *t), void *ctx)
+bool topics_search(const struct pubsub_bus *p, struct topic_search *s,
+                   const struct message *message, int64_t *steps,
+                   void (*each)(void *ctx, struct topic *t), void *ctx)
 {
     const struct list *patterns = &p->topics[TOPIC_PATTERN];
     if (!s->next) {
@@ -106,7 +109,8 @@ void subscriber_add(struct client *c, uint8_t kind, struct bytes name)
 
 void subscriber_remove(struct client *c, const struct topic *t)
 {
-    struct subscription *s = c->subscriber && t ? map_remove(&c->subscriber->by_topic, t->id) : NULL;
+    struct subscription *s =
+        c->subscriber && t ? map_remove(&c->subscriber->by_topic, t->id) : NULL;
     if (!s) return;
     add_local_count(c, s->topic, -1u);
     list_remove(&s->topic_link), list_remove(&s->subscriber_link);
@@ -120,7 +124,8 @@ void subscriber_remove(struct client *c, const struct topic *t)
 struct topic *subscriber_first(const struct client *c, uint8_t kind)
 {
     if (!subscriber_count(c, kind)) return NULL;
-    return LIST_OF(c->subscriber->subscriptions[kind].next, struct subscription, subscriber_link)->topic;
+    return LIST_OF(c->subscriber->subscriptions[kind].next, struct subscription, subscriber_link)
+        ->topic;
 }
 
 void subscriber_free(struct client *c)

@@ -1,7 +1,7 @@
 /* Client-side caching. Leaders tell all nodes that have such clients of every key that they write
- * (replica/key_watchers.c, pubsub_bus.c), and answer the writer when those have heard. A node remembers which of its
- * clients have asked for which key, from before it is read, and tells them once: behind the replies
- * that it makes stale.
+ * (replica/key_watchers.c, pubsub_bus.c), and answer the writer when those have heard. A node
+ * remembers which of its clients have asked for which key, from before it is read, and tells them
+ * once: behind the replies that it makes stale.
  *
  * What a node does not hear it cannot tell. While any other is out of reach its clients are told to
  * forget all, each second. */
@@ -9,9 +9,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-#define KEYS_MAX    1000000 /* tracking-table-max-keys */
-#define BYTES_MAX   (128u << 20)
-#define EVICT_MAX   10000 /* keys in a turn */
+#define KEYS_MAX          1000000 /* tracking-table-max-keys */
+#define BYTES_MAX         (128u << 20)
+#define EVICT_MAX         10000 /* keys in a turn */
 #define FLUSH_INTERVAL_NS (1000 * MS)
 
 struct tracked {
@@ -48,7 +48,8 @@ static void send_invalidation(struct tracker *t)
         buf_append_bytes(&text, buf_bytes(&t->batch));
     }
     bool listens = to->version == 3 || (to->subscriber && t->redirect && !t->redirect_broken);
-    if (listens && to->user == t->client->user && !to->needs_auth) client_push_or_close(to, buf_bytes(&text));
+    if (listens && to->user == t->client->user && !to->needs_auth)
+        client_push_or_close(to, buf_bytes(&text));
     buf_deinit(&text), buf_deinit(&t->batch);
     t->batched = 0;
 }
@@ -65,7 +66,8 @@ static void invalidate_key(struct node *n, struct tracked *k, uint64_t writer)
 {
     struct tracking *all = n->tracking;
     struct bytes key = {k->key, k->size};
-    for (struct reader r = reader_of(buf_bytes(&k->ids)); writer != INVALIDATE_ALL && reader_remaining(&r);) {
+    for (struct reader r = reader_of(buf_bytes(&k->ids));
+         writer != INVALIDATE_ALL && reader_remaining(&r);) {
         struct tracker *t = map_get(&all->trackers, reader_u64(&r));
         if (t && !t->bcast && batch_add(t, key, writer)) send_invalidation(t);
     }
@@ -122,7 +124,8 @@ void tracking_invalidate(struct node *n, struct bytes keys)
             broadcast(LIST_OF(l, struct tracker, link), key, writer);
     }
     for (struct list *l = all->broadcast.next; l != &all->broadcast; l = l->next)
-        if (LIST_OF(l, struct tracker, link)->batched) send_invalidation(LIST_OF(l, struct tracker, link));
+        if (LIST_OF(l, struct tracker, link)->batched)
+            send_invalidation(LIST_OF(l, struct tracker, link));
 }
 
 static bool is_over_limit(const struct tracking *all)
@@ -176,7 +179,8 @@ void tracking_on_command(struct client *c, const struct command *cmd, const stru
     struct tracker *t = c->tracker;
     bool reads = cmd->flags & CMD_READONLY && !(cmd->flags & CMD_SCRIPT);
     if (!cmd->fn || (cmd->blocks_on && !reads)) return; /* nothing waits behind who may for ever */
-    if (!MUTANT(MUTANT_INVALIDATION_BEFORE_REPLY)) c->pushes_after = c->reply_seq + c->reply_count + 1;
+    if (!MUTANT(MUTANT_INVALIDATION_BEFORE_REPLY))
+        c->pushes_after = c->reply_seq + c->reply_count + 1;
     if (t->bcast || t->optin != t->caching) return;
     if (cmd->flags & CMD_SCRIPT) t->scripts_until = c->session ? UINT64_MAX : c->pushes_after;
     if (reads && cmd->first) (void)command_keys(cmd, a, track_key, c);
@@ -185,7 +189,8 @@ void tracking_on_command(struct client *c, const struct command *cmd, const stru
 static void track_script_read(void *ctx, struct bytes key)
 {
     const struct request *r = ctx;
-    uint64_t at = r->node->tracking->written_at[hash64(key, r->node->pubsub->seed) % TRACKING_RECENT_WRITES];
+    uint64_t at =
+        r->node->tracking->written_at[hash64(key, r->node->pubsub->seed) % TRACKING_RECENT_WRITES];
     at >= r->arrived_at ? (void)batch_add(r->client->tracker, key, 0) : track_key(r->client, key);
 }
 

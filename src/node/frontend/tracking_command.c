@@ -64,7 +64,8 @@ static bool parse(struct local_context *l, struct tracker *t)
             good = REFUSE(ERR_SYNTAX);
         if (!good) return false;
     }
-    if (previous && (previous->bcast != t->bcast || (previous->optin && t->optout) || (previous->optout && t->optin)))
+    if (previous && (previous->bcast != t->bcast || (previous->optin && t->optout) ||
+                     (previous->optout && t->optin)))
         return REFUSE("ERR to switch between modes, turn tracking off first");
     if (t->bcast + t->optin + t->optout > 1)
         return REFUSE("ERR one of BCAST, OPTIN and OPTOUT at most");
@@ -116,7 +117,8 @@ static void info(struct local_context *l)
                           t->optin ? "caching-yes" : "caching-no",
                           "noloop",
                           "broken_redirect"};
-    const bool is[] = {true, t->bcast, t->optin, t->optout, t->caching, t->noloop, t->redirect_broken};
+    const bool is[] = {true,       t->bcast,  t->optin,          t->optout,
+                       t->caching, t->noloop, t->redirect_broken};
     size_t flags = 0, prefixes = 0;
     for (size_t i = 0; i < sizeof is; i++) flags += is[i];
     reply_map(l->out, 3);

@@ -1,11 +1,11 @@
 /* What the replicas of a node have in memory goes to the engine, one at a time. */
 #include "node/groups/groups.h"
 
-#define CHECK_INTERVAL        (50 * MS)
-#define ENGINE_SIZE_INTERVAL (1000 * MS)
-#define COMPACTION_RESERVE_DIVISOR       4            /* of the engine's bytes is kept free for merging them, */
-#define COMPACTION_RESERVE_MAX         (1ull << 30) /* but no more than nearly every merge takes */
-#define RECLAIM_EVERY     (200 * MS)   /* on a full disk */
+#define CHECK_INTERVAL             (50 * MS)
+#define ENGINE_SIZE_INTERVAL       (1000 * MS)
+#define COMPACTION_RESERVE_DIVISOR 4 /* of the engine's bytes is kept free for merging them, */
+#define COMPACTION_RESERVE_MAX     (1ull << 30) /* but no more than nearly every merge takes */
+#define RECLAIM_EVERY              (200 * MS)   /* on a full disk */
 
 /* What the engine must be able to write whatever clients do: all that is in memory only, and a
  * merge, whose output is there before its input goes, for without it nothing that is deleted
@@ -18,7 +18,8 @@ static void reserve_disk_space(struct node *n, size_t memory)
         n->engine_bytes = e->ops->disk_bytes(e);
     }
     uint64_t compaction = (n->engine_bytes + memory) / COMPACTION_RESERVE_DIVISOR;
-    wal_set_reserve(n->wal, memory, compaction < COMPACTION_RESERVE_MAX ? compaction : COMPACTION_RESERVE_MAX);
+    wal_set_reserve(n->wal, memory,
+                    compaction < COMPACTION_RESERVE_MAX ? compaction : COMPACTION_RESERVE_MAX);
 }
 
 static void reclaim_run(void *ctx) /* off the reactor */

@@ -60,7 +60,8 @@ void groups_update_routes(struct node *n)
 uint32_t groups_count_pins(const struct node *n, uint64_t snapshot_id)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < n->group_count; i++) count += pin_find(n->group[i], snapshot_id) != NULL;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        count += pin_find(n->group[i], snapshot_id) != NULL;
     return count;
 }
 
@@ -70,7 +71,8 @@ static bool has_slots(const struct pin *p, uint16_t slot_lo, uint16_t slot_hi)
 }
 
 /* Groups may have split or merged since: mostly it is where the slots are now. */
-struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo, uint16_t slot_hi)
+struct pin *groups_find_pin(const struct node *n, uint64_t snapshot_id, uint16_t slot_lo,
+                            uint16_t slot_hi)
 {
     struct pin *p = pin_find(n->group[n->slot_group[slot_lo]], snapshot_id);
     for (uint32_t i = 0; i < n->group_count && !has_slots(p, slot_lo, slot_hi); i++)

@@ -10,11 +10,11 @@
 #include "node/groups/groups.h"
 #include "base/mem.h"
 
-#define PASS_DURATION        (86400ull * 1000 * MS) /* for all files */
-#define PAUSE_MAX   (600ull * 1000 * MS)
-#define RATE        (8u << 20)  /* bytes a second, while it reads; */
-#define RATE_URGENT (64u << 20) /* ... because something could not be read */
-#define REPAIR_DELAY      (3000 * MS) /* all have said by then what they doubt */
+#define PASS_DURATION (86400ull * 1000 * MS) /* for all files */
+#define PAUSE_MAX     (600ull * 1000 * MS)
+#define RATE          (8u << 20)  /* bytes a second, while it reads; */
+#define RATE_URGENT   (64u << 20) /* ... because something could not be read */
+#define REPAIR_DELAY  (3000 * MS) /* all have said by then what they doubt */
 #define REPAIR_RETRY  (10000 * MS)
 
 struct scrub {
@@ -90,7 +90,8 @@ static void scan_done(void *ctx)
     if (s->damage.hi.size >= 2 && s->damage.lo.size >= 2) mark_damaged(s);
     if (!s->cursor) s->urgent = false;
     uint64_t total_bytes = n->config.engine->ops->disk_bytes(n->config.engine), pause = PAUSE_MAX;
-    if (s->cursor && total_bytes > s->size) pause = PASS_DURATION / (total_bytes / (s->size + 1) + 1);
+    if (s->cursor && total_bytes > s->size)
+        pause = PASS_DURATION / (total_bytes / (s->size + 1) + 1);
     s->at = n->now + (s->urgent ? 0 : pause < PAUSE_MAX ? pause : PAUSE_MAX);
 }
 
@@ -138,8 +139,8 @@ static void repair(struct scrub *s)
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
         if (!g->damaged || !g->px || may_discard(g)) continue;
-        group_rebuild(g,
-                      s->damage.description); /* it may have got a snapshot meanwhile, into this store */
+        group_rebuild(
+            g, s->damage.description); /* it may have got a snapshot meanwhile, into this store */
         return;
     }
     s->loss = mem_realloc(s->loss, (n->group_count + 1) * sizeof *s->loss);

@@ -126,7 +126,8 @@ static bool is_any_flushing(const struct node *n)
 static bool wal_is_worth_trimming(const struct shadows *s)
 {
     const struct node_config *c = &s->node->config;
-    uint64_t unit = c->memtable_bytes > c->wal_segment_bytes ? c->memtable_bytes : c->wal_segment_bytes;
+    uint64_t unit =
+        c->memtable_bytes > c->wal_segment_bytes ? c->memtable_bytes : c->wal_segment_bytes;
     return s->node->applied_bytes - s->trimmed_bytes >= 2 * unit;
 }
 

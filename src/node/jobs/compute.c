@@ -172,20 +172,21 @@ static void read_piece(struct task_attempt *a)
 {
     bool values = needs_values(&a->spec);
     struct db_snapshot_read_options options = {.count = PIECE_KEYS,
-                               .bytes_max = PIECE_BYTES,
-                               .value_max = SNAPSHOT_VALUE_MAX,
-                               .no_values = !values,
-                               .filter = key_selected,
-                               .ctx = a};
+                                               .bytes_max = PIECE_BYTES,
+                                               .value_max = SNAPSHOT_VALUE_MAX,
+                                               .no_values = !values,
+                                               .filter = key_selected,
+                                               .ctx = a};
     switch (snapshot_read_batch(a->stream, &a->cursor, &options, &a->records_read)) {
     case SNAPSHOT_END: a->all_read = true; break;
     case SNAPSHOT_MORE: break;
     case SNAPSHOT_E_TOO_LARGE:
-        step_fail(a,
-              "the value of key '%.*s' is larger than %u MiB, which no job can read; leave it out "
-              "by MATCH",
-              (int)(a->key.size < 100 ? a->key.size : 100), (const char *)a->key.data,
-              SNAPSHOT_VALUE_MAX >> 20);
+        step_fail(
+            a,
+            "the value of key '%.*s' is larger than %u MiB, which no job can read; leave it out "
+            "by MATCH",
+            (int)(a->key.size < 100 ? a->key.size : 100), (const char *)a->key.data,
+            SNAPSHOT_VALUE_MAX >> 20);
         return;
     default: step_fail(a, "the storage engine failed to read the snapshot"); return;
     }
@@ -253,7 +254,8 @@ static void feed_fetches(struct task_attempt *a)
     bool more = false;
     for (int i = 0; i < TASK_FETCHES && !a->failed; i++) {
         struct fetch *f = &a->fetch[i];
-        if (!f->open || f->fed || !(f->local || f->taken.size > f->partial_bytes || f->complete)) continue;
+        if (!f->open || f->fed || !(f->local || f->taken.size > f->partial_bytes || f->complete))
+            continue;
         if (!task_engine_can_feed(a->engine)) {
             more = true;
             break;
@@ -300,5 +302,5 @@ void attempt_read_staged(struct task_attempt *a)
     }
     if (a->pairs.size > JOB_PAIR_MAX || (!a->pairs.size && !end))
         step_fail(a, "a pair of the result is larger than %u MiB; emit less under one key",
-              JOB_PAIR_MAX >> 20);
+                  JOB_PAIR_MAX >> 20);
 }

@@ -7,7 +7,8 @@
 
 #include <inttypes.h>
 
-#define SNAPSHOT_TTL_MARGIN_MS (60 * 1000ull) /* a job's snapshot outlives its time limit by so much */
+#define SNAPSHOT_TTL_MARGIN_MS                                                                     \
+    (60 * 1000ull) /* a job's snapshot outlives its time limit by so much */
 #define TEXT_NO_SNAPSHOT                                                                           \
     "there is no snapshot of that id (any more); SNAPSHOT LIST shows which there are"
 
@@ -60,8 +61,8 @@ static void kill_run(struct owned_job *o, const struct job_effect *fx)
     (void)job_send(o->node, (uint16_t)fx->node, &m);
     if (job_is_map(&o->state, fx->task)) return;
     jobs_call_numbers(o->node, "synod|job", "UNSTAGE",
-                     (uint64_t[]){o->id, fx->task, fx->attempt.epoch, fx->attempt.number}, 4,
-                     (struct bytes){0}, NULL, NULL);
+                      (uint64_t[]){o->id, fx->task, fx->attempt.epoch, fx->attempt.number}, 4,
+                      (struct bytes){0}, NULL, NULL);
 }
 
 static void broadcast(struct owned_job *o, enum job_msg_type type)
@@ -105,8 +106,9 @@ static void on_snapshot_ranges(struct owned_job *o, int32_t count)
     if (count > 0)
         snapshot_failed(o, BYTES("the snapshot has more parts than a job may have tasks"));
     else
-        snapshot_failed(o, count == RANGES_NO_SNAPSHOT ? BYTES(TEXT_NO_SNAPSHOT)
-                                           : BYTES("the snapshot's row could not be read"));
+        snapshot_failed(o, count == RANGES_NO_SNAPSHOT
+                               ? BYTES(TEXT_NO_SNAPSHOT)
+                               : BYTES("the snapshot's row could not be read"));
 }
 
 static void on_snapshot_created(void *ctx, struct parsed_reply got)
@@ -125,8 +127,9 @@ static void create_snapshot(struct owned_job *o)
     if (o->new_snapshot)
         ranges_load(o, o->new_snapshot, on_snapshot_ranges);
     else
-        db_snapshot_create(o->node, jobs_request(o->node, "snapshot|create", on_snapshot_created, o),
-                  ttl_ms < DB_SNAPSHOT_TTL_MAX_MS ? ttl_ms : DB_SNAPSHOT_TTL_MAX_MS, o->id);
+        db_snapshot_create(
+            o->node, jobs_request(o->node, "snapshot|create", on_snapshot_created, o),
+            ttl_ms < DB_SNAPSHOT_TTL_MAX_MS ? ttl_ms : DB_SNAPSHOT_TTL_MAX_MS, o->id);
 }
 
 bool owned_end_if_deleted(struct owned_job *o, struct parsed_reply got)
@@ -280,7 +283,7 @@ static void drop(struct owned_job *o)
 {
     broadcast(o, JOB_MSG_DROP);
     jobs_call_numbers(o->node, "synod|job", "CLEAN", (uint64_t[]){o->id, o->state.epoch}, 2,
-                     (struct bytes){0}, cleaned, o);
+                      (struct bytes){0}, cleaned, o);
 }
 
 void owned_execute_effect(struct owned_job *o, const struct job_effect *fx)

@@ -8,7 +8,8 @@ static bool count_row(void *ctx, struct bytes key, struct bytes value)
 {
     uint32_t *rows = ctx;
     (void)value;
-    *rows += key.data[KEYS_SYSTEM_HEAD] != 's'; /* pieces count by their 't': redis/internal/job.h */
+    *rows +=
+        key.data[KEYS_SYSTEM_HEAD] != 's'; /* pieces count by their 't': redis/internal/job.h */
     return true;
 }
 
@@ -21,6 +22,6 @@ void node_jobs(struct node *n, struct node_jobs *out)
     keys_kind(&lo, 0, KEYS_JOB);
     keys_kind(&hi, 0, KEYS_JOB + 1);
     (void)layers_range_applied(n->group[0]->shard->layers, buf_bytes(&lo), buf_bytes(&hi), true,
-                              count_row, &out->rows);
+                               count_row, &out->rows);
     buf_deinit(&lo), buf_deinit(&hi);
 }

@@ -12,14 +12,14 @@ struct job_node_status { /* another node, or this one, as jobs are told */
     uint64_t incarnation, silent_since;
 };
 
-struct jobs {                 /* node->jobs */
+struct jobs {                     /* node->jobs */
     struct buf loopback, scratch; /* messages to itself */
-    struct list owned;        /* struct owned, below */
-    struct list meta_calls;      /* questions under way */
-    struct list client_commands;        /* clients' JOB commands (job_command.c) */
-    bool poll_needed, polling;       /* which jobs there are is to be asked, is being asked, */
-    bool listed;              /* is known, in this era */
-    uint32_t term;             /* of group 0, in which those below are owned */
+    struct list owned;            /* struct owned, below */
+    struct list meta_calls;       /* questions under way */
+    struct list client_commands;  /* clients' JOB commands (job_command.c) */
+    bool poll_needed, polling;    /* which jobs there are is to be asked, is being asked, */
+    bool listed;                  /* is known, in this era */
+    uint32_t term;                /* of group 0, in which those below are owned */
     uint64_t poll_at, fence_at, orphans_at;
     struct job_node_status node_status[NODE_NODES_MAX + 1]; /* [id] */
 };
@@ -29,10 +29,10 @@ struct jobs {                 /* node->jobs */
 /* done is called once, unless jobs_forget was called with
  * this ctx before; then never. Not from inside the call. */
 void jobs_call(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
-              router_done_fn *done, void *ctx);
+               router_done_fn *done, void *ctx);
 /* The same with `word` and numbers, then `last` unless its data is NULL. */
 void jobs_call_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
-                      uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx);
+                       uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx);
 /* A request of this node's own, whose reply goes to done in the same way. */
 struct request *jobs_request(struct node *n, const char *name, router_done_fn *done, void *ctx);
 void jobs_publish(struct node *n, const struct cmd_args *a, router_done_fn *done, void *ctx);
@@ -73,7 +73,7 @@ struct owned_job {
     struct node *node;
     uint64_t id;
     bool begun, cancelled;
-    bool finished;     /* of its machine: goes in the next look */
+    bool finished;  /* of its machine: goes in the next look */
     bool executing; /* effects are being carried out, further down the stack */
     struct buf spec_bytes;
     struct job_spec spec; /* borrows spec_bytes */
@@ -111,9 +111,10 @@ bool owned_end_if_deleted(struct owned_job *o, struct parsed_reply got);
 
 /* ranges.c: divides the snapshot into the job's map tasks. Asks for the snapshot's row, and
  * calls done with how many there are; or: */
-#define RANGES_NO_SNAPSHOT    (-1) /* there is no such snapshot (any more) */
-#define RANGES_UNKNOWN (-2)
-void ranges_load(struct owned_job *o, uint64_t snapshot, void (*done)(struct owned_job *o, int32_t count));
+#define RANGES_NO_SNAPSHOT (-1) /* there is no such snapshot (any more) */
+#define RANGES_UNKNOWN     (-2)
+void ranges_load(struct owned_job *o, uint64_t snapshot,
+                 void (*done)(struct owned_job *o, int32_t count));
 void ranges_set_holders(struct owned_job *o); /* tells the machine who holds them */
 
 #endif

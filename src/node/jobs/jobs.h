@@ -1,6 +1,6 @@
 /* work: jobs on nodes, for `front` and the turn; a result appears once, whole, whoever dies
- * (docs/internals/jobs.md): what the owner of jobs, the nodes that run their tasks and the commands of
- * clients say to each other.
+ * (docs/internals/jobs.md): what the owner of jobs, the nodes that run their tasks and the commands
+ * of clients say to each other.
  *
  *   owner.c     the leader of group 0 owns all jobs: which there are, and what they hear
  *   effects.c   ... what their machines (job_state.h) ask for
@@ -10,9 +10,9 @@
  *   output.c    what maps gave, kept where they ran, and fetched from there by reduces
  *   wire.c      the messages below
  *
- * A job's rows are in group 0 (redis/internal/job.h), so whoever leads it can go on with any job. Messages
- * may be lost or come twice: an owner repeats START until it has heard of the attempt, a node
- * repeats its REPORTs until it is told that they are known, a reduce repeats its FETCHes. */
+ * A job's rows are in group 0 (redis/internal/job.h), so whoever leads it can go on with any job.
+ * Messages may be lost or come twice: an owner repeats START until it has heard of the attempt, a
+ * node repeats its REPORTs until it is told that they are known, a reduce repeats its FETCHes. */
 #ifndef SYNOD_NODE_JOBS_JOBS_H
 #define SYNOD_NODE_JOBS_JOBS_H
 
@@ -28,18 +28,18 @@ enum job_msg_type {
     JOB_MSG_FENCE,     /* owner to node: the job lives, and this is its epoch: attempts of lower
                           ones end. Again every few seconds */
     JOB_MSG_DROP,      /* owner to node: the job is over, forget all of it */
-    JOB_MSG_ACK,     /* owner to node: the last REPORT of this attempt need not come again */
+    JOB_MSG_ACK,       /* owner to node: the last REPORT of this attempt need not come again */
     JOB_MSG_REPORT,    /* node to owner: how far the attempt is, or how it ended */
     JOB_MSG_FETCH,     /* reduce's node to a map's: a piece of that output, please */
     JOB_MSG_PIECE,     /* the piece */
 };
 
 enum job_report_status {
-    JOB_REPORT_RUNNING,   /* records, bytes so far. Once a second */
-    JOB_REPORT_DONE,   /* records, bytes; its output is whole: here (maps), or staged (reduces) */
-    JOB_REPORT_FAILED, /* text */
-    JOB_REPORT_UNFIT,  /* text: this node lacks the snapshot or the range */
-    JOB_REPORT_LOST,   /* of a reduce: the output of map `input`, attempt `winner`, is gone */
+    JOB_REPORT_RUNNING, /* records, bytes so far. Once a second */
+    JOB_REPORT_DONE,    /* records, bytes; its output is whole: here (maps), or staged (reduces) */
+    JOB_REPORT_FAILED,  /* text */
+    JOB_REPORT_UNFIT,   /* text: this node lacks the snapshot or the range */
+    JOB_REPORT_LOST,    /* of a reduce: the output of map `input`, attempt `winner`, is gone */
 };
 
 enum job_piece_status { JOB_PIECE_MORE, JOB_PIECE_END, JOB_PIECE_LOST };

@@ -57,8 +57,8 @@ static void send_piece(struct node *n, uint16_t to, struct job_output *o, const 
     struct tasks *t = n->tasks;
     if (t->send_count >= TASK_SENDS_MAX) return; /* it will ask again */
     struct sending_output *s = mem_zalloc(sizeof *s);
-    *s =
-        (struct sending_output){.node = n, .output = job_output_retain(o), .to = to, .m = piece_of(m)};
+    *s = (struct sending_output){
+        .node = n, .output = job_output_retain(o), .to = to, .m = piece_of(m)};
     list_push(&t->sends, &s->link);
     t->send_count++;
     if (job_output_in_memory(o)) {

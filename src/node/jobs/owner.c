@@ -10,14 +10,14 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define POLL_INTERVAL   (5000 * MS)
-#define FENCE_INTERVAL  (5000 * MS)
-#define TICK_INTERVAL   (250 * MS) /* each walks over all tasks */
-#define PROGRESS_INTERVAL   (1000 * MS)
-#define RANGES_RETRY_DELAY   (500 * MS)
-#define RESEND_AFTER 2000        /* ms */
-#define NODE_TIMEOUT   (2000 * MS) /* of a node, until what it has is made again */
-#define LUA_REDUCES  4           /* of a job that does not say how many */
+#define POLL_INTERVAL      (5000 * MS)
+#define FENCE_INTERVAL     (5000 * MS)
+#define TICK_INTERVAL      (250 * MS) /* each walks over all tasks */
+#define PROGRESS_INTERVAL  (1000 * MS)
+#define RANGES_RETRY_DELAY (500 * MS)
+#define RESEND_AFTER       2000        /* ms */
+#define NODE_TIMEOUT       (2000 * MS) /* of a node, until what it has is made again */
+#define LUA_REDUCES        4           /* of a job that does not say how many */
 
 /* ---- life ---- */
 
@@ -117,14 +117,14 @@ static void progress_of(const struct owned_job *o, struct job_progress *news)
 {
     const struct job *j = &o->state;
     *news = (struct job_progress){.epoch = j->epoch,
-                              .node = o->node->identity.node,
-                              .at_ms = (uint64_t)o->node->wall_ms,
-                              .phase = j->phase,
-                              .maps = j->maps,
-                              .maps_done = j->maps_done,
-                              .reduces = j->reduces,
-                              .reduces_done = j->reduces_done,
-                              .spent_ms = (uint64_t)(j->spent_ms + j->now_ms - j->began_ms)};
+                                  .node = o->node->identity.node,
+                                  .at_ms = (uint64_t)o->node->wall_ms,
+                                  .phase = j->phase,
+                                  .maps = j->maps,
+                                  .maps_done = j->maps_done,
+                                  .reduces = j->reduces,
+                                  .reduces_done = j->reduces_done,
+                                  .spent_ms = (uint64_t)(j->spent_ms + j->now_ms - j->began_ms)};
     for (uint32_t i = 0; i < j->maps + j->reduces; i++) {
         const struct job_task *t = &j->task[i];
         uint64_t records = 0, bytes = 0;
@@ -139,16 +139,16 @@ static void progress_of(const struct owned_job *o, struct job_progress *news)
     }
 }
 
-static void send_update(struct owned_job *o, struct bytes kind, struct bytes text, router_done_fn *done,
-                      void *ctx)
+static void send_update(struct owned_job *o, struct bytes kind, struct bytes text,
+                        router_done_fn *done, void *ctx)
 {
     struct buf numbers = {0};
     buf_u64(&numbers, o->id);
     buf_u64(&numbers, o->state.epoch);
     jobs_call(o->node, "synod|job",
-             (struct bytes[]){BYTES("NEWS"), bytes_of(numbers.data, 8),
-                              bytes_of(numbers.data + 8, 8), kind, text},
-             5, done, ctx);
+              (struct bytes[]){BYTES("NEWS"), bytes_of(numbers.data, 8),
+                               bytes_of(numbers.data + 8, 8), kind, text},
+              5, done, ctx);
     buf_deinit(&numbers);
 }
 
@@ -385,7 +385,7 @@ static void report_event(struct owned_job *o, uint16_t from, const struct job_ms
                            .input = m->input,
                            .winner = m->winner};
     static const uint8_t type[] = {
-        [JOB_REPORT_RUNNING] = JOB_EV_PROGRESS,      [JOB_REPORT_DONE] = JOB_EV_TASK_DONE,
+        [JOB_REPORT_RUNNING] = JOB_EV_PROGRESS,   [JOB_REPORT_DONE] = JOB_EV_TASK_DONE,
         [JOB_REPORT_FAILED] = JOB_EV_TASK_FAILED, [JOB_REPORT_UNFIT] = JOB_EV_TASK_UNFIT,
         [JOB_REPORT_LOST] = JOB_EV_INPUT_LOST,
     };
@@ -461,7 +461,8 @@ void jobs_tick(struct node *n)
         j->term = n->group_count ? n->group[0]->term : 0;
         if (!is_owner(n)) return;
     }
-    for (uint16_t id = 1; id <= NODE_NODES_MAX; id++) update_node_status(n, id, &j->node_status[id]);
+    for (uint16_t id = 1; id <= NODE_NODES_MAX; id++)
+        update_node_status(n, id, &j->node_status[id]);
     jobs_poll(n);
     poll_orphans(n);
     if (!list_empty(&j->owned)) node_schedule_tick(n, 0); /* their machines are driven by ticks */

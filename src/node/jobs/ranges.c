@@ -42,11 +42,12 @@ static void on_snapshot_row(void *ctx, struct parsed_reply got)
     }
 }
 
-void ranges_load(struct owned_job *o, uint64_t snapshot, void (*done)(struct owned_job *o, int32_t count))
+void ranges_load(struct owned_job *o, uint64_t snapshot,
+                 void (*done)(struct owned_job *o, int32_t count))
 {
     o->on_ranges = done;
     jobs_call_numbers(o->node, "synod|snapshot-read", "GET", &snapshot, 1, (struct bytes){0},
-                     on_snapshot_row, o);
+                      on_snapshot_row, o);
 }
 
 /* Of a group whose members are not known here: anybody might be one. */

@@ -35,7 +35,7 @@ static struct meta_call *meta_call_new(struct node *n, router_done_fn *done, voi
 }
 
 void jobs_call(struct node *n, const char *name, const struct bytes *arg, uint32_t count,
-              router_done_fn *done, void *ctx)
+               router_done_fn *done, void *ctx)
 {
     router_send_args(n, 0, name, arg, count, on_meta_reply, meta_call_new(n, done, ctx));
 }
@@ -43,7 +43,7 @@ void jobs_call(struct node *n, const char *name, const struct bytes *arg, uint32
 #define NUMBERS_MAX 6
 
 void jobs_call_numbers(struct node *n, const char *name, const char *word, const uint64_t *number,
-                      uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx)
+                       uint32_t numbers, struct bytes last, router_done_fn *done, void *ctx)
 {
     struct bytes arg[NUMBERS_MAX + 2] = {bytes_str(word)};
     struct buf text = {0};
@@ -57,12 +57,14 @@ void jobs_call_numbers(struct node *n, const char *name, const char *word, const
 
 struct request *jobs_request(struct node *n, const char *name, router_done_fn *done, void *ctx)
 {
-    return router_new_local(n, &(struct router_command){name, .done = on_meta_reply, .ctx = meta_call_new(n, done, ctx)});
+    return router_new_local(n, &(struct router_command){name, .done = on_meta_reply,
+                                                        .ctx = meta_call_new(n, done, ctx)});
 }
 
 void jobs_publish(struct node *n, const struct cmd_args *a, router_done_fn *done, void *ctx)
 {
-    txn_run(n, &(struct router_command){"synod|job-publish", a->v, a->count, on_meta_reply, meta_call_new(n, done, ctx)});
+    txn_run(n, &(struct router_command){"synod|job-publish", a->v, a->count, on_meta_reply,
+                                        meta_call_new(n, done, ctx)});
 }
 
 void jobs_cancel_calls(struct node *n, const void *ctx)
@@ -118,14 +120,15 @@ static void gather_request_piece(struct gather *g)
 {
     const struct gather_winner *w = &g->winner[g->at];
     jobs_call_numbers(g->node, "synod|job-read", "STAGED",
-                     (uint64_t[]){g->job, w->task, w->attempt.epoch, w->attempt.number, g->piece},
-                     5, (struct bytes){0}, on_piece, g);
+                      (uint64_t[]){g->job, w->task, w->attempt.epoch, w->attempt.number, g->piece},
+                      5, (struct bytes){0}, on_piece, g);
 }
 
 static void on_piece(void *ctx, struct parsed_reply got)
 {
     struct gather *g = ctx;
-    if (got.type == REPLY_TYPE_STRING && !budget_available(g->node)) return gather_end(g, ERR_MEMORY_BUDGET);
+    if (got.type == REPLY_TYPE_STRING && !budget_available(g->node))
+        return gather_end(g, ERR_MEMORY_BUDGET);
     if (got.type == REPLY_TYPE_STRING) {
         buf_append_bytes(&g->pairs, got.bytes);
         g->piece++;

@@ -33,7 +33,8 @@ static void on_stage_reply(void *ctx, struct parsed_reply got)
     mem_free(ctx);
     if (s.node->dead) return;
     struct task_attempt *a = attempt_find(s.node, s.job, s.epoch, s.task, s.number);
-    if (a && a->state == TASK_STAGING && a->stage_in_flight && a->piece == s.piece) handle_stage_reply(a, got);
+    if (a && a->state == TASK_STAGING && a->stage_in_flight && a->piece == s.piece)
+        handle_stage_reply(a, got);
 }
 
 static struct bytes number(struct buf *out, uint64_t v)
@@ -53,18 +54,18 @@ void stage_next(struct task_attempt *a)
     struct staging *s = mem_alloc(sizeof *s);
     *s = (struct staging){a->node, a->id, a->epoch, a->task, a->number, a->piece};
     struct bytes arg[] = {BYTES("STAGE"),
-                           number(&numbers, a->id),
-                           number(&numbers, a->task),
-                           number(&numbers, a->epoch),
-                           number(&numbers, a->number),
-                           number(&numbers, a->piece),
-                           buf_bytes(&a->pairs)};
+                          number(&numbers, a->id),
+                          number(&numbers, a->task),
+                          number(&numbers, a->epoch),
+                          number(&numbers, a->number),
+                          number(&numbers, a->piece),
+                          buf_bytes(&a->pairs)};
     a->stage_in_flight = true;
     a->retry_at = UINT64_MAX;
     router_send(a->node, 0,
-               &(struct router_command){.name = "synod|job",
-                              .arg = arg,
-                              .count = sizeof arg / sizeof *arg,
-                              .done = on_stage_reply,
-                              .ctx = s});
+                &(struct router_command){.name = "synod|job",
+                                         .arg = arg,
+                                         .count = sizeof arg / sizeof *arg,
+                                         .done = on_stage_reply,
+                                         .ctx = s});
 }

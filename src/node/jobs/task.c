@@ -156,7 +156,7 @@ static void detach(struct task_attempt *a)
 
 /* A name, so that it is not begun again. */
 static void add_tombstone(struct task_job *j, struct node *n, uint64_t epoch, uint32_t task,
-                     uint32_t number)
+                          uint32_t number)
 {
     struct tasks *t = n->tasks;
     struct task_attempt *a = mem_zalloc(sizeof *a);
@@ -382,7 +382,8 @@ static void end_attempts(struct task_job *j, bool all)
     for (struct list *l = j->attempts.next; l != &j->attempts; l = next) {
         struct task_attempt *a = LIST_OF(l, struct task_attempt, link);
         next = l->next;
-        bool stays = !attempt_is_reduce(a) && a->state == TASK_ENDED && a->status == JOB_REPORT_DONE;
+        bool stays =
+            !attempt_is_reduce(a) && a->state == TASK_ENDED && a->status == JOB_REPORT_DONE;
         if (all || (a->epoch < j->epoch && !stays)) detach(a);
     }
 }

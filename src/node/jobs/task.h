@@ -19,28 +19,28 @@
 #include "job/engine.h"
 #include "job/output.h"
 
-#define TASK_ATTEMPTS_MAX  4096 /* known here and not over; of those that are over as many names */
-#define TASK_JOBS_MAX      1024
-#define TASK_HELD_MAX      (256u << 20) /* of specs and lists of inputs */
+#define TASK_ATTEMPTS_MAX       4096 /* known here and not over; of those that are over as many names */
+#define TASK_JOBS_MAX           1024
+#define TASK_HELD_MAX           (256u << 20) /* of specs and lists of inputs */
 #define TASK_JOB_TIMEOUT        (60000 * MS) /* a job that nobody speaks of: its owner does every 5 s */
-#define TASK_REPORT_INTERVAL  (1000 * MS)
-#define TASK_FETCH_RETRY   (2000 * MS)
-#define TASK_FETCH_DEAD_TIMEOUT    (4000 * MS)  /* ... from a node that nobody hears */
-#define TASK_FETCH_TIMEOUT     (20000 * MS) /* without a piece: that node cannot be reached */
-#define TASK_OPEN_TIMEOUT      (10000 * MS)
-#define TASK_RETRY_DELAY         (500 * MS)
-#define TASK_FETCHES       3           /* of different maps at once */
-#define TASK_SENDS_MAX     64          /* answers to FETCH that wait for a file */
-#define TASK_OUTPUT_MEMORY (1u << 20)  /* of one output, before it goes to a file */
-#define TASK_MEMORY_MAX    (64u << 20) /* of all of them: above, new ones go to files at once */
+#define TASK_REPORT_INTERVAL    (1000 * MS)
+#define TASK_FETCH_RETRY        (2000 * MS)
+#define TASK_FETCH_DEAD_TIMEOUT (4000 * MS)  /* ... from a node that nobody hears */
+#define TASK_FETCH_TIMEOUT      (20000 * MS) /* without a piece: that node cannot be reached */
+#define TASK_OPEN_TIMEOUT       (10000 * MS)
+#define TASK_RETRY_DELAY        (500 * MS)
+#define TASK_FETCHES            3           /* of different maps at once */
+#define TASK_SENDS_MAX          64          /* answers to FETCH that wait for a file */
+#define TASK_OUTPUT_MEMORY      (1u << 20)  /* of one output, before it goes to a file */
+#define TASK_MEMORY_MAX         (64u << 20) /* of all of them: above, new ones go to files at once */
 
 enum task_state {
     TASK_WAITING,
     TASK_OPENING,
     TASK_RUNNING,
     TASK_STAGING,
-    TASK_ENDED, /* `status` says how */
-    TASK_TOMBSTONE,  /* ... and the owner knows; or killed: only the name is left */
+    TASK_ENDED,     /* `status` says how */
+    TASK_TOMBSTONE, /* ... and the owner knows; or killed: only the name is left */
     TASK_DETACHED   /* in no job any more: freed once nothing uses it */
 };
 
@@ -59,15 +59,15 @@ struct fetch {
     uint32_t map;
     struct job_input input;
     uint64_t offset; /* of the next piece, within the partition */
-    bool in_flight;      /* a piece is on its way */
+    bool in_flight;  /* a piece is on its way */
     uint64_t sent_at, last_message_at;
-    struct buf arrived; /* a piece that no step has taken yet */
-    bool has_arrived, last;    /* one has, perhaps an empty one; it is the last */
+    struct buf arrived;     /* a piece that no step has taken yet */
+    bool has_arrived, last; /* one has, perhaps an empty one; it is the last */
     /* whoever works: */
     struct job_output *local; /* it is here */
     struct buf taken;         /* bytes that no engine has been fed yet */
-    size_t partial_bytes;              /* of them, those that begin a pair whose end is not here yet */
-    bool complete;               /* with these, it is all */
+    size_t partial_bytes;     /* of them, those that begin a pair whose end is not here yet */
+    bool complete;            /* with these, it is all */
     bool fed;                 /* ... and the engine has it */
 };
 
@@ -98,8 +98,8 @@ struct task_attempt {
     uint32_t next_map; /* a reduce: how many it has begun to fetch */
     struct fetch fetch[TASK_FETCHES];
 
-    uint32_t piece; /* of those that are staged, the next one */
-    bool stage_in_flight;    /* it is on its way to group 0 */
+    uint32_t piece;       /* of those that are staged, the next one */
+    bool stage_in_flight; /* it is on its way to group 0 */
 
     /* whoever works: */
     struct task_engine *engine;
@@ -122,7 +122,7 @@ struct tasks {
     struct list jobs, waiting, tombstones, detached, sends;
     size_t held_bytes; /* of specs and lists of inputs */
     uint32_t job_count, attempt_count, tombstone_count, running, send_count;
-    struct fork_server *fork_server;   /* of workers; NULL: users' Lua runs in this process */
+    struct fork_server *fork_server;       /* of workers; NULL: users' Lua runs in this process */
     struct restore_worker *restore_worker; /* that is born there, too: for RESTORE */
 };
 
@@ -139,7 +139,7 @@ void attempt_fail(struct task_attempt *a, uint8_t status, const char *format, ..
 /* It is reported, its slot is free. If somebody works: as soon as that is over. */
 void attempt_end(struct task_attempt *a, uint8_t status);
 void attempt_make_tombstone(struct task_attempt *a); /* only its name stays */
-void attempt_next(struct task_attempt *a);   /* a step is over, or something came: what is next? */
+void attempt_next(struct task_attempt *a); /* a step is over, or something came: what is next? */
 
 /* compute.c. On the reactor: starts a step. */
 void attempt_step(struct task_attempt *a, void (*run)(struct task_attempt *a));

@@ -17,7 +17,8 @@ void job_input_put(struct buf *out, const struct job_input *in)
 
 struct job_input job_input_get(struct bytes inputs, uint32_t map)
 {
-    struct reader r = reader_of(bytes_of(inputs.data + (size_t)map * JOB_INPUT_BYTES, JOB_INPUT_BYTES));
+    struct reader r =
+        reader_of(bytes_of(inputs.data + (size_t)map * JOB_INPUT_BYTES, JOB_INPUT_BYTES));
     struct job_input in = {.node = reader_u16(&r)};
     in.attempt.epoch = reader_u64(&r);
     in.attempt.number = reader_u32(&r);

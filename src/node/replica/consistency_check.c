@@ -52,12 +52,15 @@ void consistency_check(struct group *g, struct group_peer *gp, const struct wire
         adopt_origin(g, s);
         return;
     }
-    compare(g, gp, gp->checkpoint_position, gp->checkpoint_checksum); /* it may have been ahead then */
+    compare(g, gp, gp->checkpoint_position,
+            gp->checkpoint_checksum); /* it may have been ahead then */
     gp->checkpoint_position = s->applied / SHARD_CHECKPOINT_INTERVAL * SHARD_CHECKPOINT_INTERVAL;
     gp->checkpoint_checksum = s->checkpoint_checksum;
     compare(g, gp, gp->checkpoint_position, gp->checkpoint_checksum);
     compare(g, gp, s->applied, s->checksum);
-    if (gp->consistency != CONSISTENCY_DIFFERENT || !is_outlier(g) || MUTANT(MUTANT_CHECKSUM_MISMATCH_IGNORED)) return;
+    if (gp->consistency != CONSISTENCY_DIFFERENT || !is_outlier(g) ||
+        MUTANT(MUTANT_CHECKSUM_MISMATCH_IGNORED))
+        return;
     group_notify_checker(g, NODE_REPLICA_DIVERGED);
     group_rebuild(g, "it has not applied what the others have");
 }

@@ -12,17 +12,18 @@
 #include "redis/command/script.h"
 #include "redis/internal/participant.h"
 
-#define OFFLOAD_NS_MAX   (10000 * MS) /* on another thread: as long as an answer is waited for */
+#define OFFLOAD_NS_MAX      (10000 * MS) /* on another thread: as long as an answer is waited for */
 #define REPLY_GROWTH_FACTOR 8u           /* what a reply may take, that took more than its room */
 
 bool replica_is_offloadable_read(const struct command *cmd)
 {
-    return cmd->flags & CMD_READONLY &&
-           !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT | CMD_UNDECLARED_KEYS | CMD_INTERNAL));
+    return cmd->flags & CMD_READONLY && !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT |
+                                                        CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }
 
 /* Scripts have one engine, and who publishes is told how many listen: these are the reactor's. */
-uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
+                               const struct cmd_args *a)
 {
     if (replica_is_offloadable_read(cmd)) return n->config.inline_read_ns;
     bool may = cmd->kind == CMD_IS_BATCH || cmd->kind == CMD_IS_ONCE
@@ -32,7 +33,7 @@ uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd, 
 }
 
 static uint64_t assume_subscribers(const struct audience *a, struct view *v, uint8_t kind,
-                         struct bytes channel)
+                                   struct bytes channel)
 {
     (void)a, (void)v, (void)kind, (void)channel;
     return 1;
@@ -55,9 +56,9 @@ struct evaluation {
     struct reply reply;
     struct group *group;
     const struct eval_options *o;
-    size_t reply_bytes_needed;      /* by the reply, if that is more */
-    bool at_leader;         /* it is evaluated by the leader */
-    struct buf written; /* keys (blobs) that scripts came to, to write to them */
+    size_t reply_bytes_needed; /* by the reply, if that is more */
+    bool at_leader;            /* it is evaluated by the leader */
+    struct buf written;        /* keys (blobs) that scripts came to, to write to them */
 };
 
 /* Commands that need locks have them; scripts ask for each key that they come to. */
@@ -72,8 +73,8 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
         view_refuse_locked(v, key, writes);
     if (v->refused == VIEW_LOCKED && r->o->wait)
         locks_note_wait(locks, key, writes ? LOCK_WAITER_WRITE : LOCK_WAITER_READ, 0, r->o->wait);
-    bool observed =
-        watch_any(&g->watch) || g->waits.count || g->lock_queue.pops || g->node->invalidation.enabled;
+    bool observed = watch_any(&g->watch) || g->waits.count || g->lock_queue.pops ||
+                    g->node->invalidation.enabled;
     if (writes && r->at_leader && observed) buf_blob(&r->written, key);
     return !v->refused;
 }
@@ -116,7 +117,8 @@ static void run_command(void *ctx, struct view *v)
     v->touch = touch;
     v->touch_ctx = r;
     if (!r->o->offloaded && !r->o->staged_string)
-        v->work_max = r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
+        v->work_max =
+            r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
     if (r->o->cheap_only) v->work_max = slice_cheap_ns(r->group->node);
     if (r->at_leader) {
         v->watch = &r->group->watch;
@@ -193,8 +195,10 @@ static enum eval_result refusal_result(const struct view *v, const struct evalua
     if (v->refused == VIEW_LOCKED) return EVAL_LOCKED;
     if (v->refused == VIEW_BLOCKS) return EVAL_BLOCKED;
     if (v->refused == VIEW_LONG_RUNNING) return run->o->offloaded ? EVAL_DONE : EVAL_LONG_RUNNING;
-    if (v->refused == VIEW_REPLY_TOO_LARGE && run->o->reply_credit < REPLY_MAX) return EVAL_NEEDS_CREDIT;
-    if (!multi_accepts(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE) return EVAL_DONE;
+    if (v->refused == VIEW_REPLY_TOO_LARGE && run->o->reply_credit < REPLY_MAX)
+        return EVAL_NEEDS_CREDIT;
+    if (!multi_accepts(cmd) && cmd->kind != CMD_IS_BATCH && cmd->kind != CMD_IS_ONCE)
+        return EVAL_DONE;
     if (v->refused == VIEW_RETRY_LATER || v->refused == VIEW_SEALED) return EVAL_RETRY_LATER;
     return v->refused == VIEW_CROSS_GROUP ? EVAL_CROSS_GROUP : EVAL_DONE;
 }
@@ -226,19 +230,21 @@ void replica_charge_slice(struct node *n, const struct command *cmd, const struc
         slice_measure(n);
 }
 
-enum eval_result replica_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                  struct eval_options o, struct buf *out, struct reply_barrier *barrier)
+enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
+                                  const struct cmd_args *a, struct eval_options o, struct buf *out,
+                                  struct reply_barrier *barrier)
 {
     struct node *n = g->node;
     struct reply reply = {out, o.version};
     struct evaluation run = {cmd, a, reply, g, &o, .at_leader = true};
-    bool sees_all = o.offloaded || cmd->flags & CMD_SCANS_KEYSPACE || cmd->fanout != CMD_FANOUT_NONE ||
+    bool sees_all = o.offloaded || cmd->flags & CMD_SCANS_KEYSPACE ||
+                    cmd->fanout != CMD_FANOUT_NONE ||
                     (cmd->kind == CMD_IS_LOCK && scan_txn_is_page(a->v[5]));
-    struct shard_task task = {run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd),
-                              .db = o.db};
+    struct shard_task task = {
+        run_command, &run, sees_all, o.block, .on_sealed = txn_is_group_command(cmd), .db = o.db};
     size_t before = out->size;
     uint64_t seen_position, round = 0, random = prng_u64(&n->random),
-                  began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
+                            began = random % SAMPLE_EVERY ? 0 : io_now(n->io);
 
     io_set_activity(n->io, cmd->name, g->id);
     if (db_snapshot_is_freeze_command(cmd)) group_freeze_before_command(g);
@@ -250,7 +256,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd, co
         note_written(g, buf_bytes(&run.written));
         if (n->invalidation.enabled)
             round = replica_invalidate(g, cmd, a, buf_bytes(&run.written),
-                               cmd->flags & CMD_WRITE && !n->view.expired ? o.writer : 0);
+                                       cmd->flags & CMD_WRITE && !n->view.expired ? o.writer : 0);
     }
     buf_deinit(&run.written);
     if (cmd->kind == CMD_IS_PASS) (void)command_keys(cmd, a, wake_next_waiter, g);
@@ -271,7 +277,8 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd, co
     if (result == SHARD_FAILED) replica_reply_io_error(&reply);
     if (result == SHARD_REFUSED) replica_reply_refused(&reply, &n->view, g->shard->effects_max);
     uint64_t visible_position = result == SHARD_DONE ? g->shard->depends_on : 0;
-    if (result == SHARD_DONE && txn_is_group_command(cmd)) seen_position = txn_reply_position(&g->locks, cmd, a, seen_position);
+    if (result == SHARD_DONE && txn_is_group_command(cmd))
+        seen_position = txn_reply_position(&g->locks, cmd, a, seen_position);
     *barrier = group_barrier(g, seen_position, result == SHARD_DONE && view_wrote(&n->view));
     barrier->visible_position = visible_position;
     barrier->invalidation_round = round;
@@ -284,7 +291,7 @@ enum eval_result replica_evaluate(struct group *g, const struct command *cmd, co
 }
 
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    struct eval_options o, struct buf *out)
+                           struct eval_options o, struct buf *out)
 {
     struct node *n = g->node;
     struct evaluation run = {cmd, a, {out, o.version}, g, &o};
@@ -297,7 +304,8 @@ bool replica_follower_read(struct group *g, const struct command *cmd, const str
     return false;
 }
 
-bool replica_rejects_disk_full(const struct node *n, const struct command *cmd, const struct cmd_args *a)
+bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
+                               const struct cmd_args *a)
 {
     return n->wal_full && (cmd->flags & CMD_DENYOOM || job_needs_disk_space(cmd, a));
 }

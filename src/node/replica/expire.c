@@ -18,7 +18,7 @@
 struct expiry {
     struct node *node;
     struct list ready, needs_prefetch; /* groups that wait for a step, and for a prefetch */
-    uint64_t evaluated;      /* stats.evaluated at the end of the previous iteration */
+    uint64_t evaluated;                /* stats.evaluated at the end of the previous iteration */
 
     struct sweep_prefetch *prefetch; /* NULL: none is running */
     struct group *prefetch_group;

@@ -14,10 +14,10 @@
 #define ENTRIES_MAX 1024
 
 /* A replica may be bound to the ballot of one that is no more, while its node lives and its
- * heartbeats go on: nobody would ever say that the ballot is dead (docs/internals/paxos.md, P9), and who
- * missed the hand-over follows a leader that is no more. Its node's own word says it: it has a
- * later replica, or a full report that came after the promise names none. One that comes back, for
- * its death was cut short, never leads at a ballot from before (P3). */
+ * heartbeats go on: nobody would ever say that the ballot is dead (docs/internals/paxos.md, P9),
+ * and who missed the hand-over follows a leader that is no more. Its node's own word says it: it
+ * has a later replica, or a full report that came after the promise names none. One that comes
+ * back, for its death was cut short, never leads at a ballot from before (P3). */
 void group_release_dead_ballot(struct group *g)
 {
     struct node *n = g->node;
@@ -30,7 +30,8 @@ void group_release_dead_ballot(struct group *g)
         g->last_promise_at = n->now;
     }
     if (!ballot || !p || !p->out_ready) return;
-    bool still_listed = p->full_state_at <= g->last_promise_at || p->full_state_at <= gp->since || p->full_state_at <= gp->reported_at;
+    bool still_listed = p->full_state_at <= g->last_promise_at || p->full_state_at <= gp->since ||
+                        p->full_state_at <= gp->reported_at;
     if (gp->replica <= replica && still_listed) return;
     struct paxos_message m = {
         .type = PAXOS_RESIGNED, .from = replica, .to = g->replica, .ballot = ballot};
@@ -51,7 +52,8 @@ static void deferred_push(struct group *g, uint64_t after_lsn, uint16_t node, st
         g->deferred_head = 0;
         g->deferred_capacity = capacity;
     }
-    struct deferred_message *s = &g->deferred[(g->deferred_head + g->deferred_count++) % g->deferred_capacity];
+    struct deferred_message *s =
+        &g->deferred[(g->deferred_head + g->deferred_count++) % g->deferred_capacity];
     *s = (struct deferred_message){.after_lsn = after_lsn, .node = node};
     buf_append_bytes(&s->frame, frame);
 }
@@ -95,8 +97,8 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     if (tracing(g) && fx->message->type == PAXOS_ACCEPT && fx->message->entry_count)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
     if (fx->after_lsn <= g->lsn_synced || MUTANT(MUTANT_SKIP_SYNC_WAIT)) {
-        (may_send_lazily(g, fx->message) ? peer_put_paxos_lazy : peer_put_paxos)(g->node, node, g->id,
-                                                                             fx->message);
+        (may_send_lazily(g, fx->message) ? peer_put_paxos_lazy
+                                         : peer_put_paxos)(g->node, node, g->id, fx->message);
         return;
     }
     struct buf *frame = &g->node->scratch2;
@@ -170,7 +172,8 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     if (n->config.on_applied) n->config.on_applied(n->config.ctx, g->id, e, valid, e->hash);
     group_record_proposal_result(g, e, valid);
     g->slot_hi = g->shard->slot_hi;
-    if (g->slot_hi > slot_hi) n->replica_hooks->slots_changed(n); /* of a split the newborn is routed to */
+    if (g->slot_hi > slot_hi)
+        n->replica_hooks->slots_changed(n); /* of a split the newborn is routed to */
     n->replies_ready = true;
     n->stats.entries++;
     n->applied_bytes += e->size;
@@ -311,7 +314,8 @@ void group_emit(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_ROLE: fx_role(g); break;
     case PAXOS_FX_DROPPED: group_term_end(g); break;
     case PAXOS_FX_SERVING:
-        if (g->suspect != REPLICA_LOST) group_term_begin(g); /* else it resigns shortly (seed 4002375) */
+        if (g->suspect != REPLICA_LOST)
+            group_term_begin(g); /* else it resigns shortly (seed 4002375) */
         break;
     case PAXOS_FX_READ_READY:
         if (g->leading && fx->seq > g->read_confirmed) g->read_confirmed = fx->seq;
@@ -391,7 +395,8 @@ static bool fetch_is_redundant(struct group *g, const struct paxos_message *m, u
     return is_fetch && peer_sending(g->node, from, g->id);
 }
 
-void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf, uint16_t from)
+void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,
+                   uint16_t from)
 {
     struct paxos_entry entries[ENTRIES_MAX];
     struct bytes values[ENTRIES_MAX];
@@ -420,7 +425,8 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
     }
     for (uint32_t i = 0; i < m.entry_count; i++) {
         if (values[i].size)
-            entries[i].value = parent_buf ? shared_buf_slice(parent_buf, values[i]) : shared_buf_copy(values[i]);
+            entries[i].value =
+                parent_buf ? shared_buf_slice(parent_buf, values[i]) : shared_buf_copy(values[i]);
     }
     if (m.type == PAXOS_ACCEPTED) group_signal(g, WAIT_REPLICAS);
     if (tracing(g) && m.type == PAXOS_ACCEPTED) trace_accepted(g, m.position, from);
@@ -448,7 +454,8 @@ static void propose(struct group *g)
     if (batch->size <= WIRE_CHUNK_BYTES && wal_is_batching(g->node->wal, g->node->now))
         return list_push(&g->node->batching_groups, &g->batching);
 
-    struct shared_buf *v = batch->size > WIRE_CHUNK_BYTES ? shared_buf_take(batch) : shared_buf_copy(buf_bytes(batch));
+    struct shared_buf *v =
+        batch->size > WIRE_CHUNK_BYTES ? shared_buf_take(batch) : shared_buf_copy(buf_bytes(batch));
     ASSERT(paxos_next_position(g->px) == g->shard->next);
     g->node->stats.effects_bytes += v->size;
     g->dirty = false;

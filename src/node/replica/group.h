@@ -18,9 +18,10 @@
 struct reply_barrier {
     uint32_t group, term;
     uint64_t position, read_seq;
-    uint64_t visible_position;  /* a replica that has applied that has all that the reply tells */
-    uint64_t invalidation_round; /* ... and clients that cache are told of this one (node->stale); or 0 */
-    bool ignores_freeze;    /* also while a cut holds the group's replies: it is about that */
+    uint64_t visible_position;   /* a replica that has applied that has all that the reply tells */
+    uint64_t invalidation_round; /* ... and clients that cache are told of this one (node->stale);
+                                    or 0 */
+    bool ignores_freeze;         /* also while a cut holds the group's replies: it is about that */
 };
 #define BARRIER_NONE ((struct reply_barrier){.group = UINT32_MAX})
 
@@ -28,8 +29,8 @@ enum barrier_state { BARRIER_WAIT, BARRIER_READY, BARRIER_NOT_DONE, BARRIER_UNKN
 
 /* ---- groups ---- */
 
-#define GROUP_PAST_TERMS 4
-#define GROUP_OPEN_PROPOSALS_MAX     1024 /* positions of a lost era whose outcome is watched */
+#define GROUP_PAST_TERMS              4
+#define GROUP_OPEN_PROPOSALS_MAX      1024 /* positions of a lost era whose outcome is watched */
 #define GROUP_PROPOSAL_RESULT_TIMEOUT (5000 * MS)
 
 enum proposal_result { PROPOSAL_PENDING, PROPOSAL_APPLIED, PROPOSAL_DISCARDED };
@@ -56,30 +57,31 @@ struct group_peer {
     uint64_t since;   /* when it was first of interest */
     uint16_t replica; /* as it last said; 0: it has none */
     uint64_t chosen, applied, flushed, reported_at;
-    bool leads;              /* it serves the group, as it last said; */
-    bool has_lease;             /* ... and nobody else can */
-    bool suspect;            /* its state is not to be relied on, as it last said */
-    uint64_t snapshot_position_min;          /* a snapshot of this position at least, if it is doubted */
-    bool reading;            /* a LEARN is being read for it */
-    bool needs_snapshot;             /* it wants what the log has no more */
+    bool leads;                     /* it serves the group, as it last said; */
+    bool has_lease;                 /* ... and nobody else can */
+    bool suspect;                   /* its state is not to be relied on, as it last said */
+    uint64_t snapshot_position_min; /* a snapshot of this position at least, if it is doubted */
+    bool reading;                   /* a LEARN is being read for it */
+    bool needs_snapshot;            /* it wants what the log has no more */
     uint64_t create_sent_at;        /* when it was last told to have a replica */
     uint8_t consistency;            /* enum agree_same: has it applied the same as this one? */
-    uint64_t checkpoint_position, checkpoint_checksum;  /* of its trail, as it last said (wire_state) */
-    uint64_t snapshot_retry_at;        /* no snapshot before */
-    struct sending *sending; /* a snapshot on its way to it (snapshot_transfer.c) */
+    uint64_t checkpoint_position,
+        checkpoint_checksum;    /* of its trail, as it last said (wire_state) */
+    uint64_t snapshot_retry_at; /* no snapshot before */
+    struct sending *sending;    /* a snapshot on its way to it (snapshot_transfer.c) */
 };
-#define GROUP_PEERS     (PAXOS_MEMBERS_MAX + 2)
+#define GROUP_PEERS       (PAXOS_MEMBERS_MAX + 2)
 #define GROUP_NON_MEMBERS 4
 
-/* What a request waits for at its group. (For a key to be written: shard/wait_table.h; for its reply to
- * be safe: struct hold.) */
+/* What a request waits for at its group. (For a key to be written: shard/wait_table.h; for its
+ * reply to be safe: struct hold.) */
 enum wait_reason {
-    WAIT_LEADER = 1,    /* one that serves its slot, here or within reach */
-    WAIT_PIPELINE = 2,      /* what its client asked before it */
-    WAIT_REPLY_CREDIT = 4,    /* room for its reply */
-    WAIT_APPLY = 8,   /* room for another entry, or the end of one under way */
-    WAIT_LOCK = 16,     /* keys that a transaction has */
-    WAIT_REPLICAS = 32, /* WAIT */
+    WAIT_LEADER = 1,       /* one that serves its slot, here or within reach */
+    WAIT_PIPELINE = 2,     /* what its client asked before it */
+    WAIT_REPLY_CREDIT = 4, /* room for its reply */
+    WAIT_APPLY = 8,        /* room for another entry, or the end of one under way */
+    WAIT_LOCK = 16,        /* keys that a transaction has */
+    WAIT_REPLICAS = 32,    /* WAIT */
     WAIT_ANY_REASON = 63
 };
 
@@ -91,7 +93,7 @@ enum replica_health {
 
 /* A split or a merge that waits for older transactions (txn_quiet_in_turn). */
 struct reshape_wait {
-    uint64_t age;             /* like a transaction's; 0: nothing waits */
+    uint64_t age;                 /* like a transaction's; 0: nothing waits */
     uint64_t since, requested_at; /* ns: the first and the latest call */
 };
 
@@ -108,27 +110,29 @@ struct group {
     uint16_t slot_lo, slot_hi;  /* of the replica here, else of the row */
     struct paxos_config config; /* of the replica here, else of the row */
     struct paxos_id config_id;
-    uint16_t replica;   /* mine; 0: no replica here */
-    uint16_t tombstone; /* replica ids up to this one died here: none of them may come back */
-    uint64_t installed; /* position of the replica's last snapshot; 0: none */
-    bool broken;        /* its data failed to apply: takes no part */
-    bool lifecycle_pending;       /* a birth or a death is being written */
+    uint16_t replica;       /* mine; 0: no replica here */
+    uint16_t tombstone;     /* replica ids up to this one died here: none of them may come back */
+    uint64_t installed;     /* position of the replica's last snapshot; 0: none */
+    bool broken;            /* its data failed to apply: takes no part */
+    bool lifecycle_pending; /* a birth or a death is being written */
     struct shard_write *writing;
     struct replica_creation *creation; /* what is written, if it is a birth (replica_lifecycle.c) */
-    bool dropping;          /* takes no part any more; its data goes when nothing uses it */
-    struct group *merged_into;  /* has its slots and its data, by position heir_at of its log (merge.c) */
+    bool dropping; /* takes no part any more; its data goes when nothing uses it */
+    struct group
+        *merged_into; /* has its slots and its data, by position heir_at of its log (merge.c) */
     uint64_t merged_at;
-    uint32_t absorbed_group;   /* the last group that the replica here took over, in this life; 0: none */
-    uint8_t suspect;   /* enum group_doubt: how far its state here is to be relied on (rebuild.c); */
-    bool no_successor;       /* ... it is not, and no other replica could take over; */
-    bool map_unreadable;      /* ... the map's rows could not be read: it does not serve; */
-    bool damaged;    /* ... a part of it cannot be read, and goes first (scrub.c); */
+    uint32_t
+        absorbed_group; /* the last group that the replica here took over, in this life; 0: none */
+    uint8_t suspect; /* enum group_doubt: how far its state here is to be relied on (rebuild.c); */
+    bool no_successor;    /* ... it is not, and no other replica could take over; */
+    bool map_unreadable;  /* ... the map's rows could not be read: it does not serve; */
+    bool damaged;         /* ... a part of it cannot be read, and goes first (scrub.c); */
     char *suspect_reason; /* ... in a few words; NULL: it is */
     uint64_t suspect_since, successor_seen_at;
-    uint16_t
-        ahead_leader_node; /* the node of a sound leader that is ahead, whatever `config` says; 0: none */
+    uint16_t ahead_leader_node; /* the node of a sound leader that is ahead, whatever `config` says;
+                                   0: none */
     struct installing *installing; /* a snapshot is coming in (snapshot_transfer.c) */
-    uint64_t snapshot_request_at;               /* when to ask for one again */
+    uint64_t snapshot_request_at;  /* when to ask for one again */
     uint64_t resign_at;            /* ... and to say again that it does not lead */
     bool transferring;             /* some member wants a snapshot, or gets one */
 
@@ -144,37 +148,39 @@ struct group {
     uint32_t deferred_head, deferred_count, deferred_capacity;
 
     uint32_t term; /* of my leadership here; 0: never led */
-    bool leading; /* serving in this era */
+    bool leading;  /* serving in this era */
     paxos_ballot term_ballot;
     uint64_t term_started_at;
     uint64_t read_open,
         read_confirmed; /* rounds of reads: the one that is filling; the last that was confirmed */
     bool has_unconfirmed_reads;
-    paxos_ballot last_promise; /* my promise, when it was last looked at, and since when it is that */
+    paxos_ballot
+        last_promise; /* my promise, when it was last looked at, and since when it is that */
     uint64_t last_promise_at;
-    uint16_t successor; /* the replica that group_hand_over named; 0: none */
-    uint8_t wait_reasons;    /* enum cause: at least those of all that wait */
-    uint8_t signalled;  /* enum cause: who waits for these is tried in this turn */
-    bool ready;         /* in node->awake: group_turn has something to do */
+    uint16_t successor;   /* the replica that group_hand_over named; 0: none */
+    uint8_t wait_reasons; /* enum cause: at least those of all that wait */
+    uint8_t signalled;    /* enum cause: who waits for these is tried in this turn */
+    bool ready;           /* in node->awake: group_turn has something to do */
     struct group *ready_next;
     struct list batching; /* in node->gathering */
     struct timer tick_timer;
-    bool busy;              /* something has happened to it since the last one */
-    bool quiescent;           /* its machine waits for nothing but a change among the nodes */
+    bool busy;                  /* something has happened to it since the last one */
+    bool quiescent;             /* its machine waits for nothing but a change among the nodes */
     struct wire_state reported; /* what peers were last told of it */
-    bool report_due;              /* that may be old */
-    bool campaigning;       /* counted in the node's */
-    bool dirty;             /* has an open batch */
+    bool report_due;            /* that may be old */
+    bool campaigning;           /* counted in the node's */
+    bool dirty;                 /* has an open batch */
     struct past_term *past_terms[GROUP_PAST_TERMS];
 
-    bool draining;            /* writes wait: something is to be proposed that nothing may follow */
-    struct buf desired_config; /* the configuration to propose, once the batch is out; empty: none */
+    bool draining; /* writes wait: something is to be proposed that nothing may follow */
+    struct buf
+        desired_config; /* the configuration to propose, once the batch is out; empty: none */
     uint64_t drain_since;
     uint64_t reshape_position; /* position of a SPLIT, SEAL or MERGE under way; 0: none */
     uint64_t reconcile_at;
-    bool meta_request_pending;        /* a report or request about this group is under way to group 0, */
+    bool meta_request_pending;  /* a report or request about this group is under way to group 0, */
     uint32_t meta_request_term; /* since this era */
-    bool may_unseal;        /* sealed, and by group 0's word it may open again */
+    bool may_unseal;            /* sealed, and by group 0's word it may open again */
     uint64_t sealed_since;
 
     uint16_t leader_hint; /* node that leads, as last known; 0: unknown */
@@ -192,22 +198,24 @@ struct group {
     struct group_peer peer[GROUP_PEERS];
     struct {
         uint16_t replica, node;
-    } non_member[GROUP_NON_MEMBERS];  /* replicas that spoke and are not in config: where they live */
-    struct watch watch;           /* leader: what WATCH asks */
-    struct wait_table waits;           /* leader: who waits for keys to be written (blocked.c) */
-    struct lock_table locks;           /* leader: what transactions over groups have (txn_locks.c) */
-    struct lock_queue lock_queue; /* leader: requests that wait for locks (lock_order.c) */
+    } non_member[GROUP_NON_MEMBERS]; /* replicas that spoke and are not in config: where they live
+                                      */
+    struct watch watch;              /* leader: what WATCH asks */
+    struct wait_table waits;         /* leader: who waits for keys to be written (blocked.c) */
+    struct lock_table locks;         /* leader: what transactions over groups have (txn_locks.c) */
+    struct lock_queue lock_queue;    /* leader: requests that wait for locks (lock_order.c) */
     struct reshape_wait reshape;
-    struct freeze freeze;     /* leader: replies are held for a cut (snapshot_freeze.c) */
+    struct freeze freeze;       /* leader: replies are held for a cut (snapshot_freeze.c) */
     struct buf freeze_rows;     /* its `rows` */
-    struct lock_table prepared;    /* READONLY: who is, as this replica has it (txn_follower.c) */
-    bool prepared_known;      /* ... since somebody asked */
-    uint64_t seen_position;            /* the newest position that a reply from another node came with */
-    uint64_t follower_reads_after;     /* READONLY: nothing is read here before, for a cut may be held */
+    struct lock_table prepared; /* READONLY: who is, as this replica has it (txn_follower.c) */
+    bool prepared_known;        /* ... since somebody asked */
+    uint64_t seen_position;     /* the newest position that a reply from another node came with */
+    uint64_t
+        follower_reads_after; /* READONLY: nothing is read here before, for a cut may be held */
     struct list pins;         /* states of the replica here that are kept (snapshot_pin.c) */
     uint64_t sampled_position, sampled_at; /* a position, and when it was proposed; 0: none */
-    uint64_t txn_pause_until;     /* until then none begins here: something waits for their end */
-    uint64_t txn_pause_age;       /* ... none that is younger than this */
+    uint64_t txn_pause_until; /* until then none begins here: something waits for their end */
+    uint64_t txn_pause_age;   /* ... none that is younger than this */
     uint64_t load, load_before, load_rate; /* commands evaluated; a second ago; per second */
 };
 
@@ -264,7 +272,7 @@ static inline void group_notify_checker(const struct group *g, enum node_replica
     const struct shard *s = g->shard;
     if (c->on_replica_event)
         c->on_replica_event(c->ctx, event, g->id, g->replica, s ? s->applied : 0,
-                   s ? s->last_valid : (struct paxos_id){0});
+                            s ? s->last_valid : (struct paxos_id){0});
 }
 /* Is the slot of the replica here? -1: any group will do. */
 static inline bool group_has_slot(const struct group *g, int32_t slot)

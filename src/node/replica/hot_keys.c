@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #define HALF_LIFE (10000 * MS)
-#define HOT_KEYS       (sizeof((struct command_stats *)0)->hot / sizeof(struct hot_key))
+#define HOT_KEYS  (sizeof((struct command_stats *)0)->hot / sizeof(struct hot_key))
 
 static int by_weight(const void *a, const void *b)
 {
@@ -65,6 +65,7 @@ void sample_command(struct node *n, const struct command *cmd, const struct cmd_
 
 void sample_chosen(struct group *g)
 {
-    latency_histogram_add(&g->node->command_stats.replicate, (io_now(g->node->io) - g->sampled_at) / 1000);
+    latency_histogram_add(&g->node->command_stats.replicate,
+                          (io_now(g->node->io) - g->sampled_at) / 1000);
     g->sampled_position = 0;
 }

@@ -1,6 +1,6 @@
-/* The key table of a leader: of a key who has it locked (shard/lock_table.h), whether it was written
- * since it was watched (shard/watch.h), and who waits for it (shard/wait_table.h). Whatever writes a key
- * passes here. */
+/* The key table of a leader: of a key who has it locked (shard/lock_table.h), whether it was
+ * written since it was watched (shard/watch.h), and who waits for it (shard/wait_table.h). Whatever
+ * writes a key passes here. */
 #include "node/replica/replica.h"
 #include "shard/key_layout.h"
 #include "shard/effects.h"
@@ -104,7 +104,7 @@ static bool invalidate_effects(struct invalidator *s, struct bytes effects)
 /* Before it is chosen: to be told in vain harms nobody, and who reads from now on finds it, or
  * waits for it. */
 uint64_t replica_invalidate(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    struct bytes touched, uint64_t writer)
+                            struct bytes touched, uint64_t writer)
 {
     struct node *n = g->node;
     struct invalidator s = {n, writer};
@@ -118,7 +118,10 @@ uint64_t replica_invalidate(struct group *g, const struct command *cmd, const st
         cmd = idempotency_unwrap(cmd, a, &request);
         cmd->kind == CMD_IS_BATCH ? multi_commands(&request, invalidate_command, &s)
                                   : invalidate_command(&s, cmd, &request);
-        for (struct reader r = reader_of(touched); reader_remaining(&r);) invalidate_key(&s, reader_blob(&r));
+        for (struct reader r = reader_of(touched); reader_remaining(&r);)
+            invalidate_key(&s, reader_blob(&r));
     }
-    return n->invalidation.keys.size > before && !MUTANT(MUTANT_INVALIDATION_LATE) ? n->pubsub_round + 1 : 0;
+    return n->invalidation.keys.size > before && !MUTANT(MUTANT_INVALIDATION_LATE)
+               ? n->pubsub_round + 1
+               : 0;
 }

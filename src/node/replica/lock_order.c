@@ -1,6 +1,7 @@
-/* The rules for requests that wait for locks at a group's leader (docs/internals/two-phase-commit.md, "Waiting for
- * locks"): their order, when their claims stall, and when they abort a reader. The data structures
- * are in shard/lock_table.h and shard/lock_queue.h. */
+/* The rules for requests that wait for locks at a group's leader
+ * (docs/internals/two-phase-commit.md, "Waiting for locks"): their order, when their claims stall,
+ * and when they abort a reader. The data structures are in shard/lock_table.h and
+ * shard/lock_queue.h. */
 #include "base/mutant.h"
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
@@ -44,7 +45,8 @@ static bool try_proceed(struct group *g, const struct lock_request *request, uin
 {
     struct node *n = g->node;
     struct lock_claim *ahead =
-        request->acquires ? lock_queue_find_blocker(&g->lock_queue, &g->locks, request, n->now) : NULL;
+        request->acquires ? lock_queue_find_blocker(&g->lock_queue, &g->locks, request, n->now)
+                          : NULL;
     uint64_t began;
     if (ahead) {
         ahead->has_waiters = true;
@@ -99,7 +101,8 @@ static struct lock_claim *command_claim(struct group *g, const struct command *c
     txn_items(cmd, a, txn_mode(cmd), &items);
     struct lock_request request = {.start = ++g->locks.newest, .items = buf_bytes(&items)};
     if (MUTANT(MUTANT_LOCK_WRITER_OLDEST)) request.start = 0;
-    struct lock_claim *claim = claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
+    struct lock_claim *claim =
+        claim_begin(g, &request, cmd->blocks_on == 'l' || cmd->blocks_on == 'z');
     buf_deinit(&items);
     return claim;
 }

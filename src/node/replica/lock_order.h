@@ -1,5 +1,5 @@
-/* The order in which requests that wait for locks proceed at a group's leader (docs/internals/two-phase-commit.md,
- * "Waiting for locks"). Used on the event loop only.
+/* The order in which requests that wait for locks proceed at a group's leader
+ * (docs/internals/two-phase-commit.md, "Waiting for locks"). Used on the event loop only.
  *
  * A request that may wait for locks has one `struct lock_claim *`, at first NULL. These functions
  * set it when the request must wait. The request ends its claim with lock_order_leave once it has

@@ -37,7 +37,8 @@ bool group_open_shard(struct group *g, char *error, size_t error_size)
     if (!g->shard) return false;
     g->slot_lo = g->shard->slot_lo;
     g->slot_hi = g->shard->slot_hi;
-    g->map_unreadable = g->slot_lo == 0 && !shard_system_each(g->shard, n->replica_hooks->map_row, g);
+    g->map_unreadable =
+        g->slot_lo == 0 && !shard_system_each(g->shard, n->replica_hooks->map_row, g);
     return true;
 }
 
@@ -87,7 +88,8 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
  * a peer that fetches may not be given them (docs/internals/paxos.md, what the node owes). */
 void group_skip_wal_before_snapshot(struct group *g)
 {
-    if (!MUTANT(MUTANT_SERVE_LOG_BELOW_SNAPSHOT)) wal_set_floor(g->node->wal, g->id, g->installed + 1);
+    if (!MUTANT(MUTANT_SERVE_LOG_BELOW_SNAPSHOT))
+        wal_set_floor(g->node->wal, g->id, g->installed + 1);
 }
 
 void group_install_begin(struct group *g)

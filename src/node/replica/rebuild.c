@@ -4,14 +4,15 @@
  *
  * Nothing is given up that nobody else has: while no other replica could lead, it stays as it is,
  * serves what it can, and says so. What it holds goes only once a snapshot has been announced
- * (snapshot_transfer.c), and until then all may be called off. A wish is not kept on disk: what gave rise to
- * it does so again after a restart, and from the snapshot's beginning on the store itself says that
- * one is needed (shard/snapshot.h). */
+ * (snapshot_transfer.c), and until then all may be called off. A wish is not kept on disk: what
+ * gave rise to it does so again after a restart, and from the snapshot's beginning on the store
+ * itself says that one is needed (shard/snapshot.h). */
 #include "node/replica/replica.h"
 #include "base/mem.h"
 #include "base/mutant.h"
 
-#define HANDOVER_TIMEOUT (1000 * MS) /* a leadership that nobody has taken over by then is laid down */
+#define HANDOVER_TIMEOUT                                                                           \
+    (1000 * MS) /* a leadership that nobody has taken over by then is laid down */
 #define NO_SUCCESSOR_TIMEOUT (5000 * MS) /* alone for so long, it goes on with what it has */
 
 void rebuild_reset(struct group *g)
@@ -32,7 +33,8 @@ static bool has_successor(struct group *g)
         const struct paxos_member *m = &g->config.member[i];
         const struct group_peer *gp = group_peer(g, m->node);
         if (gp && m->role == PAXOS_VOTER && gp->replica == m->replica && gp->applied &&
-            !gp->suspect && !gp->needs_snapshot && !gp->sending && node_is_reachable(g->node, m->node))
+            !gp->suspect && !gp->needs_snapshot && !gp->sending &&
+            node_is_reachable(g->node, m->node))
             return true;
     }
     return false;

@@ -5,8 +5,8 @@
  * For `call`, which brings it commands, and `fleet`, which makes, moves and ends it. It knows no
  * client, no request and no other seat; what it has to tell goes through struct seat_hooks.
  *
- * It promises: what evaluate.c answers may leave once its hold is HOLD_READY, and is then on disk at a
- * majority and not stale; HOLD_NOT_DONE means that it never will be done. */
+ * It promises: what evaluate.c answers may leave once its hold is HOLD_READY, and is then on disk
+ * at a majority and not stale; HOLD_NOT_DONE means that it never will be done. */
 #ifndef SYNOD_NODE_REPLICA_REPLICA_H
 #define SYNOD_NODE_REPLICA_REPLICA_H
 
@@ -20,7 +20,8 @@ struct timeline;
 
 struct replica_hooks {
     void (*map_row)(void *group, struct bytes suffix, struct bytes value); /* applied, or found */
-    void (*split_applied)(void *group, struct shard *s, const struct shard_record *child); /* of a split */
+    void (*split_applied)(void *group, struct shard *s,
+                          const struct shard_record *child); /* of a split */
     /* Before a valid entry is applied. False: it is a merge that cannot be followed here. */
     bool (*can_apply)(struct group *g, const struct paxos_entry *e);
     void (*member_left)(struct group *g, struct group_peer *gp);
@@ -42,7 +43,7 @@ void consistency_reset(struct group *g); /* it has another state now */
 /* At the leader of a group. Before and after one of a cut's commands is evaluated. */
 void group_freeze_before_command(struct group *g);
 void group_freeze_after_command(struct group *g);
-bool group_is_frozen(struct group *g);                       /* replies are held */
+bool group_is_frozen(struct group *g);                                    /* replies are held */
 bool group_freeze_delays(struct group *g, const struct reply_barrier *h); /* this one is */
 void group_freeze_tick(struct group *g);
 void group_freeze_term_end(struct group *g);
@@ -60,15 +61,16 @@ enum barrier_state group_barrier_state(struct group *g, const struct reply_barri
 void group_emit(void *ctx, const struct paxos_effect *fx); /* ctx: the group; paxos' sink */
 void group_window_grow(struct group *g, uint32_t wanted);
 void group_window_fit(struct group *g, const struct paxos_event *ev); /* room for the event */
-void group_set_campaigning(struct group *g, bool campaigning);                   /* counted */
+void group_set_campaigning(struct group *g, bool campaigning);        /* counted */
 void group_free_learns(struct node *n); /* after the log: it forgets its reads */
 /* whole: what the payload is a part of, if it may be kept; else NULL. */
-void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf, uint16_t from);
+void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,
+                   uint16_t from);
 void group_synced(struct group *g, uint64_t lsn);
 void group_end_iteration(struct group *g); /* proposes the open batch, asks for reads */
 void group_step(struct group *g, struct paxos_event *ev);
 void group_release_dead_ballot(struct group *g); /* that binds a replica which does not lead */
-void group_config_changed(struct group *g);       /* looks whether the configuration changed */
+void group_config_changed(struct group *g);      /* looks whether the configuration changed */
 /* Time has passed for its machine. */
 void group_paxos_tick(struct group *g);
 
@@ -97,7 +99,7 @@ void replica_wrote_key(struct group *g, struct bytes key);
  * told. `touched`: keys (blobs) that scripts wrote to. Returns the round for which the writer
  * waits. */
 uint64_t replica_invalidate(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    struct bytes touched, uint64_t writer);
+                            struct bytes touched, uint64_t writer);
 void replica_invalidate_key(struct node *n, struct bytes key, uint64_t writer);
 /* A client, as all nodes can name it. */
 static inline uint64_t replica_writer_id(uint16_t node, uint64_t client)
@@ -134,7 +136,8 @@ void group_hand_over(struct group *g, uint16_t replica);
 void group_hand_over_to_best(
     struct group *g); /* the leadership, to whoever is there and has most of the log */
 uint16_t group_preferred_leader(const struct group *g); /* the node that is to lead; 0: no matter */
-void group_peer_needs_snapshot(struct group *g, struct group_peer *gp); /* leader: it needs a snapshot */
+void group_peer_needs_snapshot(struct group *g,
+                               struct group_peer *gp); /* leader: it needs a snapshot */
 bool group_member_is_reachable(const struct group *g, uint16_t node);
 bool group_has_majority(const struct group *g); /* of its voters is reachable from this node */
 /* Do the cluster's clients take this node for the master of that group's slots? */
@@ -164,7 +167,7 @@ void rebuild_tick(struct group *g);
 /* ---- evaluate.c ---- */
 #define REPLY_MAX                                                                                  \
     (64u << 20) /* bytes of one command's reply in one group: it travels in one frame */
-#define ERR_DISK_FULL                                                                                  \
+#define ERR_DISK_FULL                                                                              \
     "OOM the disk of the leader is nearly full: writes are refused until there is room; reads "    \
     "and deletes go on"
 /* Evaluates a command at the group led here; the reply is appended to `out`, to leave when *hold is
@@ -172,13 +175,13 @@ void rebuild_tick(struct group *g);
  * the node's view. But for RAN_DONE nothing was appended, and nothing happened. */
 enum eval_result {
     EVAL_DONE,
-    EVAL_CACHE_MISS,  /* the node's view says what to fetch */
-    EVAL_LOCKED,  /* a script came to a key that a transaction has; again later */
-    EVAL_CROSS_GROUP, /* it came to a key that is not the group's */
-    EVAL_NEEDS_CREDIT,   /* the reply takes node->reply_wanted bytes, more than there is room for */
-    EVAL_RETRY_LATER,   /* a split is under way; or the store cannot be read, and another will lead */
-    EVAL_LONG_RUNNING,    /* it takes long: offload.c has it done */
-    EVAL_BLOCKED,   /* nothing is there for it yet (blocked.c) */
+    EVAL_CACHE_MISS,   /* the node's view says what to fetch */
+    EVAL_LOCKED,       /* a script came to a key that a transaction has; again later */
+    EVAL_CROSS_GROUP,  /* it came to a key that is not the group's */
+    EVAL_NEEDS_CREDIT, /* the reply takes node->reply_wanted bytes, more than there is room for */
+    EVAL_RETRY_LATER, /* a split is under way; or the store cannot be read, and another will lead */
+    EVAL_LONG_RUNNING, /* it takes long: offload.c has it done */
+    EVAL_BLOCKED,      /* nothing is there for it yet (blocked.c) */
 };
 /* What a command came to on another thread, while its keys were locked. */
 struct offload_result {
@@ -191,25 +194,27 @@ struct eval_options {
     uint8_t db;
     bool block; /* read the disk rather than miss */
     size_t reply_credit;
-    uint32_t user_id;                /* of who asks (redis/acl/users.h) */
-    uint64_t writer;                /* seat_writer; 0: no client */
-    bool long_running;                   /* it is known to take long: RAN_LONG as soon as may be */
-    bool cheap_only;                     /* RAN_LONG unless it is light (slice_light) */
-    const struct offload_result *offloaded;        /* it is not evaluated, for it was; or NULL */
-    struct staged_string *staged_string;    /* what is written of it already, or NULL; */
+    uint32_t user_id;  /* of who asks (redis/acl/users.h) */
+    uint64_t writer;   /* seat_writer; 0: no client */
+    bool long_running; /* it is known to take long: RAN_LONG as soon as may be */
+    bool cheap_only;   /* RAN_LONG unless it is light (slice_light) */
+    const struct offload_result *offloaded;         /* it is not evaluated, for it was; or NULL */
+    struct staged_string *staged_string;            /* what is written of it already, or NULL; */
     const struct write_set_staging *staged_effects; /* ... of its effects */
     struct lock_wait *wait; /* RAN_LOCKED: receives the key that stopped a script; or NULL */
 };
-enum eval_result replica_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                  struct eval_options o, struct buf *out, struct reply_barrier *barrier);
+enum eval_result replica_evaluate(struct group *g, const struct command *cmd,
+                                  const struct cmd_args *a, struct eval_options o, struct buf *out,
+                                  struct reply_barrier *barrier);
 /* Reads what is applied here, at a replica that does not lead. False: it would take the disk;
  * nothing was appended. */
 bool replica_follower_read(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    struct eval_options o, struct buf *out);
+                           struct eval_options o, struct buf *out);
 /* Why the view refused; effects_max: bytes. */
 void replica_reply_refused(struct reply *out, const struct view *v, size_t effects_max);
 void replica_reply_io_error(struct reply *out); /* the engine did */
-bool replica_rejects_disk_full(const struct node *n, const struct command *cmd, const struct cmd_args *a);
+bool replica_rejects_disk_full(const struct node *n, const struct command *cmd,
+                               const struct cmd_args *a);
 /* Of the turn's slice, what an evaluation on the reactor has taken. */
 void replica_charge_slice(struct node *n, const struct command *cmd, const struct view *v);
 /* For INFO: a command was evaluated over this view. */
@@ -220,7 +225,8 @@ size_t replica_reply_bytes_needed(struct view *v, size_t before);
 /* If it takes long it needs no locks on another thread. */
 bool replica_is_offloadable_read(const struct command *cmd);
 /* What it may compute on the reactor (struct view); UINT64_MAX: it cannot be done elsewhere. */
-uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd, const struct cmd_args *a);
+uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
+                               const struct cmd_args *a);
 /* node_equip for a view on another thread. The caller releases the users when that is done. */
 struct users *replica_prepare_offload_view(struct node *n, uint32_t user_id, struct view *v);
 
@@ -251,10 +257,10 @@ uint64_t txn_age(struct node *n);
 /* Begins one of that age, with the locks of a command of this group alone. NULL: it must wait.
  * claim: see lock_order.h; a command that has waited keeps the age of its claim. */
 struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct command *cmd,
-                                 const struct cmd_args *a, struct lock_claim **claim);
+                                  const struct cmd_args *a, struct lock_claim **claim);
 /* Adds sound lock items to an owner from txn_lock_here. Returns false if it must wait. */
 bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
-                        struct lock_claim **claim);
+                         struct lock_claim **claim);
 /* May it be evaluated, or must it wait? came: when the asker's request came to this node.
  * claim: see lock_order.h; NULL if the caller will not wait, which a LOCK always does. */
 bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,

@@ -1,5 +1,6 @@
 /* A cut of the whole database at the leader of one of its groups: what is held, until when, and
- * what is said of that (txn/freeze.h, redis/internal/db_snapshot.h, docs/internals/snapshots.md). */
+ * what is said of that (txn/freeze.h, redis/internal/db_snapshot.h, docs/internals/snapshots.md).
+ */
 #include "node/replica/replica.h"
 #include "base/mutant.h"
 
@@ -18,8 +19,8 @@ void group_freeze_before_command(struct group *g)
     struct freeze *h = &g->freeze;
     (void)group_is_frozen(g);
     h->now = g->node->now;
-    h->slots_changing = g->reshape_position || g->draining || g->desired_config.size || g->shard->boundary ||
-                 g->shard->sealed || paxos_transferring(g->px);
+    h->slots_changing = g->reshape_position || g->draining || g->desired_config.size ||
+                        g->shard->boundary || g->shard->sealed || paxos_transferring(g->px);
 }
 
 void group_freeze_after_command(struct group *g)
@@ -41,7 +42,8 @@ bool group_is_frozen(struct group *g)
 
 bool group_freeze_delays(struct group *g, const struct reply_barrier *h)
 {
-    return !h->ignores_freeze && group_is_frozen(g) && freeze_delays_reply(&g->freeze, g->node->now, h->read_seq != 0);
+    return !h->ignores_freeze && group_is_frozen(g) &&
+           freeze_delays_reply(&g->freeze, g->node->now, h->read_seq != 0);
 }
 
 /* One whose time is over ends, whoever asked for it. */

@@ -4,8 +4,9 @@
  * the snapshot is dropped, when the replica leaves, and with the node's life: but a node that
  * starts again and applies the SNAP once more, for its store was older, keeps it again.
  *
- * From CUT_LEASE_LEVEL on, the row in group 0 decides how long a state is kept (coordinator/snapshot_lease.c). The
- * pin's own deadline then matters only while group 0 cannot be reached. */
+ * From CUT_LEASE_LEVEL on, the row in group 0 decides how long a state is kept
+ * (coordinator/snapshot_lease.c). The pin's own deadline then matters only while group 0 cannot be
+ * reached. */
 #include "node/replica/replica.h"
 #include "base/mem.h"
 #include "redis/internal/db_snapshot.h"
@@ -82,7 +83,9 @@ void pin_on_snap_applied(void *ctx, struct shard *s, uint64_t snapshot_id, uint6
                       .now_ms = s->entry_ms,
                       .state = layers_pin_new(s->layers)};
     if (ttl_ms > DB_SNAPSHOT_TTL_MAX_MS) ttl_ms = DB_SNAPSHOT_TTL_MAX_MS;
-    uint64_t now = io_now(n->io), grace_ms = node_cluster_version(n) >= DB_SNAPSHOT_LEASE_CLUSTER_VERSION ? PIN_GRACE_MS : 0;
+    uint64_t now = io_now(n->io),
+             grace_ms =
+                 node_cluster_version(n) >= DB_SNAPSHOT_LEASE_CLUSTER_VERSION ? PIN_GRACE_MS : 0;
     p->expires_at = now + (ttl_ms + grace_ms) * MS;
     p->listed_by = now + (ttl_ms < PIN_LISTED_WITHIN_MS ? ttl_ms : PIN_LISTED_WITHIN_MS) * MS;
     list_push(&g->pins, &p->link);

@@ -29,7 +29,8 @@ void group_term_end(struct group *g)
     p->end = g->shard->next; /* the open batch, at `next`, was never proposed */
     p->read_confirmed = g->read_confirmed;
     p->lost_at = g->node->now;
-    ASSERT(p->end - p->first <= GROUP_OPEN_PROPOSALS_MAX); /* the window is smaller (PAXOS_WINDOW_MAX) */
+    ASSERT(p->end - p->first <=
+           GROUP_OPEN_PROPOSALS_MAX); /* the window is smaller (PAXOS_WINDOW_MAX) */
 
     mem_free(g->past_terms[GROUP_PAST_TERMS - 1]);
     memmove(&g->past_terms[1], &g->past_terms[0], (GROUP_PAST_TERMS - 1) * sizeof g->past_terms[0]);
@@ -100,7 +101,8 @@ void group_record_proposal_result(struct group *g, const struct paxos_entry *e, 
     for (int i = 0; i < GROUP_PAST_TERMS; i++) {
         struct past_term *p = g->past_terms[i];
         if (!p || e->position < p->first || e->position >= p->end) continue;
-        p->result[e->position - p->first] = valid && e->origin == p->ballot ? PROPOSAL_APPLIED : PROPOSAL_DISCARDED;
+        p->result[e->position - p->first] =
+            valid && e->origin == p->ballot ? PROPOSAL_APPLIED : PROPOSAL_DISCARDED;
         g->node->replies_ready = true;
     }
 }
@@ -119,7 +121,7 @@ void group_past_terms_tick(struct group *g)
 }
 
 static enum barrier_state past_term_barrier_state(const struct node *n, const struct past_term *p,
-                                  const struct reply_barrier *h)
+                                                  const struct reply_barrier *h)
 {
     if (h->read_seq > p->read_confirmed)
         return BARRIER_NOT_DONE; /* a read that was never confirmed: ask again */
@@ -142,7 +144,8 @@ enum barrier_state group_barrier_state(struct group *g, const struct reply_barri
         return h->position <= g->shard->applied && h->read_seq <= g->read_confirmed ? BARRIER_READY
                                                                                     : BARRIER_WAIT;
     for (int i = 0; i < GROUP_PAST_TERMS; i++)
-        if (g->past_terms[i] && g->past_terms[i]->term == h->term) return past_term_barrier_state(g->node, g->past_terms[i], h);
+        if (g->past_terms[i] && g->past_terms[i]->term == h->term)
+            return past_term_barrier_state(g->node, g->past_terms[i], h);
     return h->read_seq ? BARRIER_NOT_DONE : BARRIER_UNKNOWN;
 }
 

@@ -132,13 +132,14 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
     put_step(out, t->began, t->evaluated, text);
     if (!t->position) {
         put_step(out, t->began, t->evaluated,
-             "leader: nothing written; answered under the leader's lease (or a quorum's word), "
-             "checked after the read");
+                 "leader: nothing written; answered under the leader's lease (or a quorum's word), "
+                 "checked after the read");
         return;
     }
     snprintf(text, sizeof text,
              "leader: proposes the effects as the entry at position %llu, ballot %llu.%u",
-             (unsigned long long)t->position, (unsigned long long)paxos_ballot_round(g->term_ballot),
+             (unsigned long long)t->position,
+             (unsigned long long)paxos_ballot_round(g->term_ballot),
              paxos_ballot_replica(g->term_ballot));
     put_step(out, t->began, t->appended, text);
     for (uint16_t i = 1; i <= n->node_id_max; i++) {

@@ -22,7 +22,8 @@ void txn_row_applied(void *ctx, struct shard *s, struct bytes key, struct bytes 
     struct group *g = ctx;
     struct txn_id id;
     (void)s;
-    if (g->node->wal) wal_suspend_batching(g->node->wal, g->node->now + HURRY_FOR); /* else it is replayed */
+    if (g->node->wal)
+        wal_suspend_batching(g->node->wal, g->node->now + HURRY_FOR); /* else it is replayed */
     if (!g->prepared_known || !txn_row_id(key, &id)) return;
     struct lock_owner *o = locks_find(&g->prepared, id);
     if (o) locks_drop(&g->prepared, o);

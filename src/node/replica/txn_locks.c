@@ -8,7 +8,7 @@
 #include "node/replica/replica.h"
 #include "redis/internal/participant.h"
 
-#define SCAN_LOCK_TIMEOUT                                                                                  \
+#define SCAN_LOCK_TIMEOUT                                                                          \
     (200 * MS) /* for all keys of a group, while the writers of others wait for it                 \
                 */
 #define TXN_PAUSE_DURATION (500 * MS)
@@ -76,7 +76,7 @@ static bool is_paused(struct group *g, uint64_t age)
 }
 
 bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
-                        struct lock_claim **claim)
+                         struct lock_claim **claim)
 {
     struct lock_request request = {id, age, items, .acquires = true};
     if (!lock_order_admits_locks(g, &request, claim)) return false;
@@ -87,12 +87,13 @@ bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct
 
 /* The locks are exclusive even if the command only reads, because it deletes expired keys. */
 struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct command *cmd,
-                                 const struct cmd_args *a, struct lock_claim **claim)
+                                  const struct cmd_args *a, struct lock_claim **claim)
 {
     struct buf items = {0};
     if (is_paused(g, age)) return NULL;
     if (*claim) age = (*claim)->request.start;
-    if (*claim && !(*claim)->request.acquires) lock_order_leave(claim); /* replaced by one for locks */
+    if (*claim && !(*claim)->request.acquires)
+        lock_order_leave(claim); /* replaced by one for locks */
     struct txn_id id = *claim ? (*claim)->request.id : txn_new_id(g->node);
     txn_items(cmd, a, LOCK_EXCLUSIVE, &items);
     (void)txn_lock_more_local(g, id, age, buf_bytes(&items), claim);
@@ -103,7 +104,7 @@ struct lock_owner *txn_lock_local(struct group *g, uint64_t age, const struct co
 
 /* txn_admits, in the order of the lock queue. */
 static bool admits_in_order(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                           struct lock_claim **claim)
+                            struct lock_claim **claim)
 {
     struct lock_request request;
     if (!claim || cmd->fanout != CMD_FANOUT_NONE)
@@ -131,7 +132,8 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
         return true;
     }
     if (g->locks.newest > g->node->txn_clock) g->node->txn_clock = g->locks.newest;
-    bool only_counts = cmd->fanout == CMD_FANOUT_FLUSH && key_counts_is_mixed(&g->shard->key_counts);
+    bool only_counts =
+        cmd->fanout == CMD_FANOUT_FLUSH && key_counts_is_mixed(&g->shard->key_counts);
     if (cmd->flags & CMD_SCANS_KEYSPACE || only_counts) return may_scan(g, arrived_at);
     bool may = admits_in_order(g, cmd, a, claim);
     if (may) group_mark_active(g);
@@ -153,7 +155,8 @@ void txn_after_evaluate(struct group *g, const struct command *cmd, const struct
     if (!one || cmd->kind == CMD_IS_LOCK || cmd->kind == CMD_IS_STATE || cmd->kind == CMD_IS_FORGET)
         return;
     txn_evaluated(&g->locks, cmd, a, g->node->now);
-    if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE) g->node->replica_hooks->txn_ended(g, id);
+    if (cmd->kind == CMD_IS_FINISH || cmd->kind == CMD_IS_RESOLVE)
+        g->node->replica_hooks->txn_ended(g, id);
     if (cmd->kind != CMD_IS_HOLDS) group_signal(g, WAIT_LOCK);
 }
 

@@ -5,29 +5,33 @@
 
 #include <stdio.h>
 
-#define CLIENT_QUEUED_REPLIES_MAX 4096         /* in flight on one connection, before its input waits */
-#define CLIENT_REPLY_BYTES_MAX IO_OUT_HIGH  /* bytes, but for the last of them */
-#define CLIENT_REQUEST_BYTES_MAX   (8u << 20)   /* bytes of arguments that its requests hold */
-#define REPLY_CREDIT_MIN           1024u        /* for a reply; so some 1000 of a client are under way */
-#define REPLY_CREDIT_MAX           (256u << 10) /* without asking: larger ones come one by one (flow_control.c) */
+#define CLIENT_QUEUED_REPLIES_MAX 4096 /* in flight on one connection, before its input waits */
+#define CLIENT_REPLY_BYTES_MAX    IO_OUT_HIGH /* bytes, but for the last of them */
+#define CLIENT_REQUEST_BYTES_MAX  (8u << 20)  /* bytes of arguments that its requests hold */
+#define REPLY_CREDIT_MIN          1024u /* for a reply; so some 1000 of a client are under way */
+#define REPLY_CREDIT_MAX                                                                           \
+    (256u << 10) /* without asking: larger ones come one by one (flow_control.c) */
 
-#define SLOWLOG_ARGS_MAX 32 /* of a command, and bytes of each, that are kept, as in Redis; */
-#define SLOWLOG_ARG_BYTES_MAX  128
-#define SLOWLOG_PENDING_BYTES_MAX                                                                               \
+#define SLOWLOG_ARGS_MAX      32 /* of a command, and bytes of each, that are kept, as in Redis; */
+#define SLOWLOG_ARG_BYTES_MAX 128
+#define SLOWLOG_PENDING_BYTES_MAX                                                                  \
     (64u << 10) /* ... for answers of one client that are under way: then only names */
 
-static void put_slowlog_args(struct buf *out, const struct command *cmd, const struct cmd_args *args)
+static void put_slowlog_args(struct buf *out, const struct command *cmd,
+                             const struct cmd_args *args)
 {
     uint32_t count = args->count < SLOWLOG_ARGS_MAX ? args->count : SLOWLOG_ARGS_MAX;
     for (uint32_t i = 0; i < count; i++) {
         struct bytes arg = cmd->flags & CMD_SECRET ? acl_redact_argument(cmd, args, i) : args->v[i];
-        bool truncated = arg.size > SLOWLOG_ARG_BYTES_MAX, last = i == SLOWLOG_ARGS_MAX - 1 && args->count > SLOWLOG_ARGS_MAX;
+        bool truncated = arg.size > SLOWLOG_ARG_BYTES_MAX,
+             last = i == SLOWLOG_ARGS_MAX - 1 && args->count > SLOWLOG_ARGS_MAX;
         char more[64];
         if (last) {
             int size = snprintf(more, sizeof more, "... (%u more arguments)", args->count - i);
             buf_blob(out, bytes_of(more, (size_t)size));
         } else if (truncated) {
-            int size = snprintf(more, sizeof more, "... (%zu more bytes)", arg.size - SLOWLOG_ARG_BYTES_MAX);
+            int size = snprintf(more, sizeof more, "... (%zu more bytes)",
+                                arg.size - SLOWLOG_ARG_BYTES_MAX);
             buf_varint(out, SLOWLOG_ARG_BYTES_MAX + (size_t)size);
             buf_append(out, arg.data, SLOWLOG_ARG_BYTES_MAX);
             buf_append(out, more, (size_t)size);
@@ -40,14 +44,16 @@ static void put_slowlog_args(struct buf *out, const struct command *cmd, const s
 static void save_args(struct client *c, struct queued_reply *a)
 {
     size_t before = c->args_buf.size;
-    if (!a->command || c->node->slow_micros < 0 || before - c->args_buf_at > SLOWLOG_PENDING_BYTES_MAX) return;
+    if (!a->command || c->node->slow_micros < 0 ||
+        before - c->args_buf_at > SLOWLOG_PENDING_BYTES_MAX)
+        return;
     put_slowlog_args(&c->args_buf, a->command, &(struct cmd_args){c->args.v, c->args.count});
     a->args_size = (uint32_t)(c->args_buf.size - before);
 }
 
 /* Of an answer that `ran`, whose words begin there. Their array is in `storage`. */
-static struct cmd_args saved_args_at(const struct client *c, const struct queued_reply *a, size_t at,
-                                struct buf *storage)
+static struct cmd_args saved_args_at(const struct client *c, const struct queued_reply *a,
+                                     size_t at, struct buf *storage)
 {
     struct reader r = reader_of(bytes_of(c->args_buf.data + at, a->args_size));
     uint32_t count = 0;
@@ -100,17 +106,18 @@ static bool reply_silent(struct client *c)
     return mode != CLIENT_REPLY_ON;
 }
 
-static struct queued_reply *reply_add_buffered(struct client *c, struct reply_barrier barrier, size_t reply_start)
+static struct queued_reply *reply_add_buffered(struct client *c, struct reply_barrier barrier,
+                                               size_t reply_start)
 {
     bool silent = reply_silent(c);
     if (silent) c->reply_buf.size = reply_start;
     ASSERT(c->reply_buf.size - reply_start <= UINT32_MAX);
     struct queued_reply *a = reply_add(c);
     *a = (struct queued_reply){.barrier = barrier,
-                         .size = (uint32_t)(c->reply_buf.size - reply_start),
-                         .silent = silent,
-                         .began = c->node->now,
-                         .command = c->last_command};
+                               .size = (uint32_t)(c->reply_buf.size - reply_start),
+                               .silent = silent,
+                               .began = c->node->now,
+                               .command = c->last_command};
     return a;
 }
 
@@ -120,7 +127,7 @@ void client_queue_reply(struct client *c, struct reply_barrier barrier, size_t r
 }
 
 void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size_t reply_start,
-                       const struct command *cmd, const struct cmd_args *args, int32_t slot)
+                            const struct command *cmd, const struct cmd_args *args, int32_t slot)
 {
     struct queued_reply *a = reply_add_buffered(c, barrier, reply_start);
     size_t before = c->args_buf.size;
@@ -137,8 +144,8 @@ void client_push(struct client *c, struct bytes push)
 {
     if (c->reply_seq >= c->pushes_after) return buf_append_bytes(io_conn_out(c->conn), push);
     buf_append_bytes(&c->reply_buf, push);
-    *reply_add(c) =
-        (struct queued_reply){.barrier = BARRIER_NONE, .size = (uint32_t)push.size, .began = c->node->now};
+    *reply_add(c) = (struct queued_reply){
+        .barrier = BARRIER_NONE, .size = (uint32_t)push.size, .began = c->node->now};
     c->pushes_after = c->reply_seq + c->reply_count;
 }
 
@@ -146,7 +153,9 @@ void client_push(struct client *c, struct bytes push)
 static size_t initial_credit(const struct client *c)
 {
     size_t credit = c->reply_expected + c->reply_expected / 4;
-    return credit < REPLY_CREDIT_MIN ? REPLY_CREDIT_MIN : credit > REPLY_CREDIT_MAX ? REPLY_CREDIT_MAX : credit;
+    return credit < REPLY_CREDIT_MIN   ? REPLY_CREDIT_MIN
+           : credit > REPLY_CREDIT_MAX ? REPLY_CREDIT_MAX
+                                       : credit;
 }
 
 /* For its i-th answer. */
@@ -170,10 +179,10 @@ struct request *client_queue_request(struct client *c)
     struct request *r = request_for(c, c->reply_count);
     struct queued_reply *a = reply_add(c);
     *a = (struct queued_reply){.barrier = BARRIER_NONE,
-                         .silent = reply_silent(c),
-                         .began = n->now,
-                         .command = c->last_command,
-                         .request = r};
+                               .silent = reply_silent(c),
+                               .began = n->now,
+                               .command = c->last_command,
+                               .request = r};
     save_args(c, a);
     return r;
 }
@@ -199,7 +208,8 @@ void client_requeue_lost(struct client *c)
     size_t reply_buf_at = c->reply_buf_at, args_buf_at = c->args_buf_at;
     for (uint32_t i = 0, first = first_resendable(c); i < c->reply_count; i++) {
         struct queued_reply *a = client_reply_at(c, i);
-        if (i >= first && a->evaluated_command && !a->request && a->barrier.term != n->group[a->barrier.group]->term) {
+        if (i >= first && a->evaluated_command && !a->request &&
+            a->barrier.term != n->group[a->barrier.group]->term) {
             struct cmd_args args = saved_args_at(c, a, args_buf_at, &storage);
             struct request *r = a->request = request_for(c, i);
             request_set_command(r, a->evaluated_command, &args, a->version);
@@ -255,14 +265,15 @@ void client_note_write(struct client *c, uint32_t group)
 /* Do as many replies wait for it, or are on their way, as may? */
 bool client_reply_buffer_full(const struct client *c)
 {
-    size_t replies = c->reply_buf.size - c->reply_buf_at + c->reserved_bytes + io_conn_backlog(c->conn);
+    size_t replies =
+        c->reply_buf.size - c->reply_buf_at + c->reserved_bytes + io_conn_backlog(c->conn);
     return replies > CLIENT_REPLY_BYTES_MAX;
 }
 
 size_t client_in_flight(const struct client *c)
 {
-    return c->request_bytes + c->args_buf.size - c->args_buf_at + c->reply_buf.size - c->reply_buf_at + c->reserved_bytes +
-           io_conn_backlog(c->conn);
+    return c->request_bytes + c->args_buf.size - c->args_buf_at + c->reply_buf.size -
+           c->reply_buf_at + c->reserved_bytes + io_conn_backlog(c->conn);
 }
 
 bool client_must_pause(const struct client *c)
@@ -317,7 +328,8 @@ static struct read_floor *read_floor_of(struct client *c, uint32_t group)
         uint32_t groups = c->node->group_count;
         ASSERT(group < groups);
         c->read_floors = mem_realloc(c->read_floors, groups * sizeof *c->read_floors);
-        memset(c->read_floors + c->read_floor_count, 0, (groups - c->read_floor_count) * sizeof *c->read_floors);
+        memset(c->read_floors + c->read_floor_count, 0,
+               (groups - c->read_floor_count) * sizeof *c->read_floors);
         c->read_floor_count = groups;
     }
     return &c->read_floors[group];
@@ -330,7 +342,8 @@ void client_set_readonly(struct client *c)
     c->readonly = true;
     if (c->read_floors) return;
     for (uint32_t i = 0; i < n->group_count; i++)
-        *read_floor_of(c, i) = (struct read_floor){n->group[i]->seen_position, c->reply_seq + c->reply_count};
+        *read_floor_of(c, i) =
+            (struct read_floor){n->group[i]->seen_position, c->reply_seq + c->reply_count};
 }
 
 void client_raise_read_floor(struct client *c, uint32_t group, uint64_t visible_position)

@@ -15,7 +15,8 @@ struct queued_reply { /* one a command, in order */
     uint32_t user_id;
     uint8_t version, db;
     int16_t slot;
-    const struct command *evaluated_command; /* what was evaluated at once, and may have to be again; or NULL */
+    const struct command
+        *evaluated_command; /* what was evaluated at once, and may have to be again; or NULL */
     struct request *request;
 };
 
@@ -28,11 +29,16 @@ enum client_reply_mode {
 };
 
 /* When its node goes away (shutdown.c). ALONE: it wants no address. */
-enum client_handoff { CLIENT_HANDOFF_OFF, CLIENT_HANDOFF_ON, CLIENT_HANDOFF_NO_ADDRESS, CLIENT_HANDOFF_SENT };
+enum client_handoff {
+    CLIENT_HANDOFF_OFF,
+    CLIENT_HANDOFF_ON,
+    CLIENT_HANDOFF_NO_ADDRESS,
+    CLIENT_HANDOFF_SENT
+};
 
 /* What a READONLY client may have seen of a group, or written there (client.c). */
 struct read_floor {
-    uint64_t position;  /* a replica that has applied that has all of it; */
+    uint64_t position;        /* a replica that has applied that has all of it; */
     uint64_t after_reply_seq; /* ... once the answers before this one have left */
 };
 
@@ -47,40 +53,40 @@ struct client {
     struct resp_args args;
     struct queued_reply *replies; /* ring */
     uint32_t reply_head, reply_count, reply_capacity;
-    uint64_t reply_seq; /* of answers[head] */
-    struct buf reply_buf;     /* replies of evaluated answers, in order, from held_at on */
+    uint64_t reply_seq;   /* of answers[head] */
+    struct buf reply_buf; /* replies of evaluated answers, in order, from held_at on */
     size_t reply_buf_at;
-    uint32_t request_count;          /* answers with a request */
-    size_t request_bytes;      /* of arguments that these requests hold */
-    size_t reserved_bytes;         /* of their replies: what they may be at most, or are */
-    size_t reply_expected;   /* bytes, of the next of their replies, by those that came */
-    uint64_t request_epoch;    /* leader_epoch when the oldest of them was made */
+    uint32_t request_count;           /* answers with a request */
+    size_t request_bytes;             /* of arguments that these requests hold */
+    size_t reserved_bytes;            /* of their replies: what they may be at most, or are */
+    size_t reply_expected;            /* bytes, of the next of their replies, by those that came */
+    uint64_t request_epoch;           /* leader_epoch when the oldest of them was made */
     struct request *pipeline_blocker; /* nothing is parsed before it is done */
-    bool paused, closing;    /* closing: after the answers left */
-    bool in_doubt;           /* it is closed in the place of its next answer */
-    size_t unread_bytes;           /* bytes that waited for it to read, at the last look */
-    uint64_t progress_at;       /* when it was last seen that it reads, or need not */
+    bool paused, closing;             /* closing: after the answers left */
+    bool in_doubt;                    /* it is closed in the place of its next answer */
+    size_t unread_bytes;              /* bytes that waited for it to read, at the last look */
+    uint64_t progress_at;             /* when it was last seen that it reads, or need not */
     uint8_t reply_mode, handoff;
     bool readonly, no_evict, no_touch;
-    struct user *user;   /* of node->access */
-    uint32_t user_id;     /* users_ticket */
-    bool authenticated;          /* it has shown that it is that */
-    bool needs_auth;       /* ... or must yet */
+    struct user *user;        /* of node->access */
+    uint32_t user_id;         /* users_ticket */
+    bool authenticated;       /* it has shown that it is that */
+    bool needs_auth;          /* ... or must yet */
     const char *close_reason; /* why it gets nothing more, and is closed soon; NULL: it is not */
-    struct list monitor; /* in node->access.monitors, or alone */
-    bool deferred;      /* its next command waits for a later look: CLIENT PAUSE, limits */
-    bool fenced;         /* ... or for all its answers to leave */
-    bool expects_to_block;          /* it waited for a key, and will most likely again (blocked.c) */
-    uint32_t lag_max_ms; /* READONLY: how stale a read may be */
-    struct read_floor *read_floors;   /* [group]; NULL: it never said READONLY */
+    struct list monitor;      /* in node->access.monitors, or alone */
+    bool deferred;            /* its next command waits for a later look: CLIENT PAUSE, limits */
+    bool fenced;              /* ... or for all its answers to leave */
+    bool expects_to_block;    /* it waited for a key, and will most likely again (blocked.c) */
+    uint32_t lag_max_ms;      /* READONLY: how stale a read may be */
+    struct read_floor *read_floors; /* [group]; NULL: it never said READONLY */
     uint32_t read_floor_count;
     bool stalled;           /* its next command waits for code that group 0 may have (script.c), */
     uint64_t stalled_since; /* since then; 0: it does not, nor did */
     bool script_fetched, script_failed; /* ... and the answer to that has come; it was none */
     bool stalled_for_functions;
-    struct restore_task *restore; /* RESTORE: its payload is being read (restore.c) */
-    struct subscriber *subscriber;   /* its subscriptions (pubsub_bus.h); NULL: none */
-    struct tracker *tracker;     /* CLIENT TRACKING (tracking.c); NULL: off */
+    struct restore_task *restore;  /* RESTORE: its payload is being read (restore.c) */
+    struct subscriber *subscriber; /* its subscriptions (pubsub_bus.h); NULL: none */
+    struct tracker *tracker;       /* CLIENT TRACKING (tracking.c); NULL: off */
     uint64_t pushes_after;
     struct multi *multi;     /* MULTI and WATCH (multi.c); NULL: neither */
     struct session *session; /* BEGIN (txn_interactive.c); NULL: none */
@@ -102,10 +108,10 @@ void client_update_pause(struct client *c); /* or goes on, if it may */
 struct request *
 client_queue_request(struct client *c); /* adds an answer that waits for the returned request */
 void client_queue_reply(struct client *c, struct reply_barrier barrier,
-                   size_t reply_start); /* the reply was appended to c->held */
+                        size_t reply_start); /* the reply was appended to c->held */
 /* The same for a command that was evaluated here, for this slot (-1: none). */
 void client_queue_evaluated(struct client *c, struct reply_barrier barrier, size_t reply_start,
-                       const struct command *cmd, const struct cmd_args *a, int32_t slot);
+                            const struct command *cmd, const struct cmd_args *a, int32_t slot);
 /* Those of them whose leadership has ended become requests: what was not done is sent again. */
 void client_requeue_lost(struct client *c);
 /* Appends the words of its first answer as SLOWLOG shows them: blobs. */
@@ -147,7 +153,7 @@ const struct request *client_first_request(const struct client *c);
 /* A script came to keys of other groups, or (false) did not though it might have: the next time it
  * begins as a transaction, or does not. */
 void script_note_cross_group(struct node *n, const struct command *cmd, const struct cmd_args *a,
-                        bool cross_group);
+                             bool cross_group);
 bool script_known_cross_group(struct node *n, const struct command *cmd, const struct cmd_args *a);
 #define SLOT_CROSS_GROUP (-2) /* of a command whose keys are of several groups */
 /* The group of a command's keys; or answers the error and returns NULL. Keys of several

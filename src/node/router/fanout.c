@@ -11,8 +11,9 @@
 
 #include <stdio.h>
 
-#define PAGE_BYTES (1u << 20)  /* of SCAN: no other group is asked for more */
-#define CHILD_REPLY_CREDIT  (16u << 10) /* for a group's reply; a larger one comes when it is asked for */
+#define PAGE_BYTES (1u << 20) /* of SCAN: no other group is asked for more */
+#define CHILD_REPLY_CREDIT                                                                         \
+    (16u << 10) /* for a group's reply; a larger one comes when it is asked for */
 
 static void parent_finish(struct request *p);
 
@@ -129,11 +130,13 @@ static void scan_begin(struct request *p)
     scan_next(p);
 }
 
-/* Adds what a group gave (redis/command/scan.c). Where one cannot be asked the page ends before it. */
+/* Adds what a group gave (redis/command/scan.c). Where one cannot be asked the page ends before it.
+ */
 static void scan_add(struct request *p, struct parsed_reply got)
 {
     struct parsed_reply cursor, examined, keys;
-    if (!reply_parse_next(&got, &cursor) || !reply_parse_next(&got, &examined) || !reply_parse_next(&got, &keys)) {
+    if (!reply_parse_next(&got, &cursor) || !reply_parse_next(&got, &examined) ||
+        !reply_parse_next(&got, &keys)) {
         p->items = 0;
         return;
     }
@@ -147,11 +150,11 @@ static void scan_add(struct request *p, struct parsed_reply got)
 /* ---- DELMATCH and FLUSHDB ---- */
 
 static void delete_send(struct request *p, const char *name, struct bytes *v, uint32_t count,
-                       uint16_t slot)
+                        uint16_t slot)
 {
     v[0] = bytes_str(name);
-    struct request *r =
-        router_send_child(p, command_named(name), &(struct cmd_args){v, count}, p->node->slot_group[slot]);
+    struct request *r = router_send_child(p, command_named(name), &(struct cmd_args){v, count},
+                                          p->node->slot_group[slot]);
     r->keyed = true;
     r->slot = slot;
     if (r->writes && p->client) client_note_write(p->client, r->group);

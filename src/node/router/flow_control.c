@@ -11,8 +11,8 @@
 #include "base/assert.h"
 #include "base/hash.h"
 
-#define PEER_CREDIT_MAX (8u << 20) /* bytes, or one reply */
-#define BUSY_PEER_CREDIT   4096u      /* for a reply to a peer that has IO_OUT_HIGH to read already */
+#define PEER_CREDIT_MAX  (8u << 20) /* bytes, or one reply */
+#define BUSY_PEER_CREDIT 4096u      /* for a reply to a peer that has IO_OUT_HIGH to read already */
 
 /* ---- where the client is ---- */
 
@@ -102,9 +102,9 @@ void credit_request(struct request *r)
         return;
     }
     buf_u64(&size, r->credit_needed);
-    peer_put_reply(
-        n->peers[r->origin],
-        &(struct wire_reply){.id = r->origin_id, .status = WIRE_NEEDS_CREDIT, .reply = buf_bytes(&size)});
+    peer_put_reply(n->peers[r->origin], &(struct wire_reply){.id = r->origin_id,
+                                                             .status = WIRE_NEEDS_CREDIT,
+                                                             .reply = buf_bytes(&size)});
     buf_deinit(&size);
 }
 
@@ -161,7 +161,8 @@ bool order_queue_behind(struct request *r)
 bool order_head_is_lock_blocked(const struct request *r)
 {
     const struct request *first = map_get(&r->node->order_heads, key_of(r));
-    return first && !first->awaits_credit && (first->lock_blocked || first->wait_reason == WAIT_ANY_REASON);
+    return first && !first->awaits_credit &&
+           (first->lock_blocked || first->wait_reason == WAIT_ANY_REASON);
 }
 
 void order_become_head(struct request *r)

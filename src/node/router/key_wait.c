@@ -32,7 +32,8 @@ struct key_wait_items {
 static void add_item(void *ctx, const struct blocking_item *item)
 {
     struct key_wait_items *p = ctx;
-    struct waits_item i = {item->key, class_of(item, MUTANT(MUTANT_DB_SHARED_WAIT_QUEUE) ? 0 : p->db)};
+    struct waits_item i = {item->key,
+                           class_of(item, MUTANT(MUTANT_DB_SHARED_WAIT_QUEUE) ? 0 : p->db)};
     buf_append(&p->items, &i, sizeof i);
 }
 

@@ -74,8 +74,8 @@ struct offload {
     struct users *users; /* held: the node may get others meanwhile */
     struct request *r;
     struct group *group;
-    uint32_t term;     /* in which what follows was looked at */
-    struct txn_id id; /* that has its locks; seq 0: it is a read */
+    uint32_t term;                /* in which what follows was looked at */
+    struct txn_id id;             /* that has its locks; seq 0: it is a read */
     struct offload_result result; /* view NULL: not yet */
     uint64_t after_position;
     struct layers_pin *state; /* NULL: that is not applied yet */
@@ -89,8 +89,8 @@ struct offload {
     struct view view;
     struct buf reply;
     struct row_copies copies;
-    struct lock_table locks; /* beside a read: who may keep a key from expiring; else its own */
-    struct buf missing_locks;  /* locks (items) of keys that it came to, and has not */
+    struct lock_table locks;  /* beside a read: who may keep a key from expiring; else its own */
+    struct buf missing_locks; /* locks (items) of keys that it came to, and has not */
     struct engine_iter *scan;
     struct buf lo, hi; /* of the group's rows */
     bool failed, lock_blocked, watches_valid, needs_more_locks;
@@ -184,7 +184,9 @@ static bool is_lock_blocked(struct offload *a)
     const struct request *r = a->r;
     struct lock_table prepared = {0};
     struct buf lo = {0}, hi = {0};
-    if (a->id.seq || r->command->flags & CMD_SCANS_KEYSPACE || MUTANT(MUTANT_OFFLOAD_IGNORES_PREPARED)) return false;
+    if (a->id.seq || r->command->flags & CMD_SCANS_KEYSPACE ||
+        MUTANT(MUTANT_OFFLOAD_IGNORES_PREPARED))
+        return false;
     keys_kind(&lo, a->slot_lo, KEYS_TXN);
     keys_kind(&hi, a->slot_lo, KEYS_TXN + 1);
     (void)source_range(a, buf_bytes(&lo), buf_bytes(&hi), false, prepared_row, &prepared);
@@ -200,7 +202,8 @@ static bool touch(void *ctx, struct view *v, struct bytes key, bool writes)
     struct offload *a = ctx;
     (void)writes;
     if (slot_of(key) < v->slot_lo || slot_of(key) >= v->slot_hi) v->refused = VIEW_CROSS_GROUP;
-    if (locks_conflict(&a->locks, key, LOCK_EXCLUSIVE) || MUTANT(MUTANT_WRITE_SET_UNDECLARED_KEYS)) return !v->refused;
+    if (locks_conflict(&a->locks, key, LOCK_EXCLUSIVE) || MUTANT(MUTANT_WRITE_SET_UNDECLARED_KEYS))
+        return !v->refused;
     locks_put_item(&a->missing_locks, LOCK_EXCLUSIVE, key);
     return false;
 }
@@ -211,7 +214,8 @@ static void run(void *ctx)
     struct request *r = a->r;
     struct view *v = &a->view;
     struct reply out = {&a->reply, r->version};
-    if (a->missing_locks.size) (void)locks_take(&a->locks, a->id, 0, buf_bytes(&a->missing_locks), 0);
+    if (a->missing_locks.size)
+        (void)locks_take(&a->locks, a->id, 0, buf_bytes(&a->missing_locks), 0);
     buf_clear(&a->missing_locks);
     a->lock_blocked = is_lock_blocked(a);
     if (a->lock_blocked || a->failed) return;
@@ -253,12 +257,14 @@ static bool delete_expired(struct offload *a)
     if (!view_wrote(&a->view)) return true;
     a->view.expired = 0; /* the sweep or another command may have deleted the keys meanwhile */
     if (a->term != g->term || !group_accepts_commands(g)) return false;
-    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), a->seed, &seen_position) != SHARD_DONE)
+    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), a->seed, &seen_position) !=
+        SHARD_DONE)
         return false;
     if (!view_wrote(&n->view)) return true;
     a->view.expired = n->view.expired;
     request_set_messages(r, buf_bytes(&n->view.messages));
-    if (n->invalidation.enabled) (void)replica_invalidate(g, r->command, &r->args, (struct bytes){0}, 0);
+    if (n->invalidation.enabled)
+        (void)replica_invalidate(g, r->command, &r->args, (struct bytes){0}, 0);
     a->barrier = group_barrier(g, seen_position, true);
     a->barrier.visible_position = g->shard->depends_on;
     return true;
@@ -338,7 +344,8 @@ static void done(void *ctx)
 static struct offload *offload_new(struct request *r, struct group *g)
 {
     struct offload *a = r->offload = mem_zalloc(sizeof *a);
-    *a = (struct offload){.r = r, .group = g, .term = g->term, .after_position = g->shard->written_high};
+    *a = (struct offload){
+        .r = r, .group = g, .term = g->term, .after_position = g->shard->written_high};
     return a;
 }
 
@@ -408,7 +415,8 @@ bool offload_step(struct request *r, struct group *g)
         locks_copy(&a->locks, &g->locks);
     }
     if (a->needs_more_locks) {
-        if (!txn_lock_more_local(g, a->id, r->age, buf_bytes(&a->missing_locks), &r->claim)) return false;
+        if (!txn_lock_more_local(g, a->id, r->age, buf_bytes(&a->missing_locks), &r->claim))
+            return false;
         a->needs_more_locks = false;
         a->after_position = g->shard->written_high;
     }

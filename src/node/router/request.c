@@ -27,12 +27,13 @@
 
 #define MISSES_MAX                                                                                 \
     12 /* then the reactor itself reads: a value larger than every cache would miss for ever */
-#define FETCH_KEYS      1024u
-#define EARLY_REJECT_MARGIN    (1000 * MS)
+#define FETCH_KEYS              1024u
+#define EARLY_REJECT_MARGIN     (1000 * MS)
 #define DEADLINE_CHECK_INTERVAL (250 * MS) /* at least: time may stand still for one */
-#define DEADLINE_CHECK_NS_PER_REQUEST  1000u      /* ns, for each request: a look takes a few per cent of that */
-#define SPARES_MAX      1024u /* requests that ended serve again: forwarding allocates nothing, */
-#define SPARE_BYTES     1024u /* as long as arguments and reply are no larger than this */
+#define DEADLINE_CHECK_NS_PER_REQUEST                                                              \
+    1000u                 /* ns, for each request: a look takes a few per cent of that */
+#define SPARES_MAX  1024u /* requests that ended serve again: forwarding allocates nothing, */
+#define SPARE_BYTES 1024u /* as long as arguments and reply are no larger than this */
 
 /* ---- making and ending ---- */
 
@@ -63,7 +64,8 @@ struct request *request_new(struct node *n)
 void request_set_deadline(struct request *r, uint64_t deadline)
 {
     struct node *n = r->node;
-    uint64_t at = deadline < n->now + DEADLINE_CHECK_INTERVAL ? deadline + 1 : n->now + DEADLINE_CHECK_INTERVAL;
+    uint64_t at = deadline < n->now + DEADLINE_CHECK_INTERVAL ? deadline + 1
+                                                              : n->now + DEADLINE_CHECK_INTERVAL;
     r->deadline = deadline;
     if (!n->deadline_timer.heap_index) n->deadlines_checked_at = n->now;
     if (!n->deadline_timer.heap_index || at < n->deadline_timer.at)
@@ -91,7 +93,7 @@ static size_t args_size(const struct cmd_args *a)
 /* The request's own copy of the arguments: an array of slices, and behind it, or if they are large
  * in memory that others may hold too, their bytes. */
 void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
-                  uint8_t version)
+                         uint8_t version)
 {
     size_t size = args_size(a), array = a->count * sizeof *a->v;
     bool large = size > WIRE_CHUNK_BYTES;
@@ -113,7 +115,7 @@ void request_set_command(struct request *r, const struct command *cmd, const str
 }
 
 struct request *request_new_parent(struct client *c, const struct command *cmd,
-                               const struct cmd_args *a)
+                                   const struct cmd_args *a)
 {
     struct request *r = client_queue_request(c);
     if (c->request_count == 1) c->request_epoch = c->node->leader_epoch;
@@ -193,7 +195,8 @@ void request_wake(struct request *r)
     struct node *n = r->node;
     if (r->owner_timer) return timer_set(&n->timers, r->owner_timer, n->now);
     if (r->group < n->group_count)
-        group_signal(n->group[r->group], r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
+        group_signal(n->group[r->group],
+                     r->abandoned ? WAIT_ANY_REASON : WAIT_PIPELINE | WAIT_REPLY_CREDIT);
     for (uint32_t g = 0; r->children && g < n->group_count; g++)
         group_signal(n->group[g], WAIT_ANY_REASON);
 }
@@ -316,7 +319,8 @@ void request_done(struct request *r)
         r->done(r->done_ctx, request_outcome(r));
         request_free(r);
     } else if (r->client) {
-        if (list_empty(&r->client->waiting)) list_push(&n->clients_with_replies, &r->client->waiting);
+        if (list_empty(&r->client->waiting))
+            list_push(&n->clients_with_replies, &r->client->waiting);
         n->replies_ready = true;
         client_reserve_reply(r, r->reply.size);
         if (r->client->pipeline_blocker == r) next_pipeline_blocker(r->client);
@@ -358,7 +362,8 @@ static void requeue(struct request *r)
 
 bool request_retry_if_idempotent(struct request *r)
 {
-    if (r->command->kind != CMD_IS_ONCE || r->abandoned || r->node->now >= r->deadline) return false;
+    if (r->command->kind != CMD_IS_ONCE || r->abandoned || r->node->now >= r->deadline)
+        return false;
     r->maybe_executed = true;
     return true;
 }
@@ -575,17 +580,17 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 {
     const struct offload_result *offloaded = offload_result(r);
     uint16_t node = r->client ? r->node->identity.node : r->origin;
-    struct eval_options o = {.version = r->version,
-                            .db = r->db,
-                            .block = r->misses >= MISSES_MAX || offloaded,
-                            .reply_credit = credit_available(r),
-                            .user_id = r->user_id,
-                            .writer =
-                                replica_writer_id(node, r->client ? r->client->id : r->origin_client),
-                            .long_running = r->long_running,
-                            .cheap_only = cheap_only,
-                            .offloaded = offloaded,
-                            .wait = &r->lock_wait};
+    struct eval_options o = {
+        .version = r->version,
+        .db = r->db,
+        .block = r->misses >= MISSES_MAX || offloaded,
+        .reply_credit = credit_available(r),
+        .user_id = r->user_id,
+        .writer = replica_writer_id(node, r->client ? r->client->id : r->origin_client),
+        .long_running = r->long_running,
+        .cheap_only = cheap_only,
+        .offloaded = offloaded,
+        .wait = &r->lock_wait};
     staged_fill_options(r, &o);
     buf_clear(&r->reply);
     struct crash_note note = {.on_crash = last_reply_to_request, .ctx = r};
@@ -601,10 +606,12 @@ static enum attempt evaluate(struct request *r, struct group *g)
     struct node *n = r->node;
     bool cheap_only = slice_is_over(n) && is_time_sliced(r);
     enum eval_result result = run(r, g, cheap_only);
-    if (result != EVAL_CACHE_MISS && result != EVAL_LONG_RUNNING && result != EVAL_LOCKED) lock_order_leave(&r->claim);
+    if (result != EVAL_CACHE_MISS && result != EVAL_LONG_RUNNING && result != EVAL_LOCKED)
+        lock_order_leave(&r->claim);
     switch (result) {
     case EVAL_CACHE_MISS:
-        if (++r->misses >= MISSES_MAX && replica_is_offloadable_read(r->command)) return start_offload(r, g);
+        if (++r->misses >= MISSES_MAX && replica_is_offloadable_read(r->command))
+            return start_offload(r, g);
         request_fetch(r, g);
         return ATTEMPT_WAITING;
     case EVAL_LONG_RUNNING: return cheap_only ? wait_for_slice(r, g) : start_offload(r, g);
@@ -662,7 +669,8 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (r->wait_replicas) return wait_evaluate(r, g, n->now >= r->deadline);
     if (!staged_write_step(r, g, offload_result(r))) return ATTEMPT_WAITING;
     if (r->traced && !r->timeline) r->timeline = trace_begin(g, r->command);
-    bool offload = locked ? !offload_result(r) : r->long_running && replica_is_offloadable_read(r->command);
+    bool offload =
+        locked ? !offload_result(r) : r->long_running && replica_is_offloadable_read(r->command);
     if (!offload) return evaluate(r, g);
     if (!locked) lock_order_leave(&r->claim); /* a long read needs its keys no longer */
     r->lock_blocked = !offload_step(r, g);
@@ -697,7 +705,8 @@ static void request_fetched(void *ctx, struct layers_fetch *f)
 uint64_t request_order_id(const struct request *r)
 {
     if (r->client) return r->client->id;
-    bool alone = txn_is_group_command(r->command) || job_is_internal_command(r->command) || blocking_is_internal(r->command);
+    bool alone = txn_is_group_command(r->command) || job_is_internal_command(r->command) ||
+                 blocking_is_internal(r->command);
     if (alone) return 1ull << 63 | r->id;
     if (!r->parent) return 0;
     return r->parent->client ? r->parent->client->id : 1ull << 63 | r->id;
@@ -749,8 +758,8 @@ static bool same_group(const struct request *a, const struct request *b)
 }
 
 /* Of what came later only that of its own group is waited for: elsewhere something may wait for
- * room, which it gets once all before it is answered (flow_control.c). Who finds that in its own group
- * comes too late (regains_its_turn). */
+ * room, which it gets once all before it is answered (flow_control.c). Who finds that in its own
+ * group comes too late (regains_its_turn). */
 bool request_must_wait_in_pipeline(const struct client *c, const struct request *r)
 {
     for (uint32_t i = 0; i < c->reply_count; i++) {
@@ -766,7 +775,8 @@ bool request_must_wait_in_pipeline(const struct client *c, const struct request 
 /* Its answer has not left, and nobody is harmed if it is asked for again. */
 static bool is_plain_read(const struct request *r)
 {
-    return r->keyed && replica_is_offloadable_read(r->command) && !r->traced && !r->command->blocks_on;
+    return r->keyed && replica_is_offloadable_read(r->command) && !r->traced &&
+           !r->command->blocks_on;
 }
 
 /* May it be sent again? Not if something of its group that came later was done, or its leader keeps
@@ -815,7 +825,8 @@ static void request_try(struct request *r, struct group *g)
         request_drop(r);
         return;
     }
-    if (r->command->blocks_on && g->node->router_hooks->abandoned(r) && !MUTANT(MUTANT_BLOCK_UNPROBED)) {
+    if (r->command->blocks_on && g->node->router_hooks->abandoned(r) &&
+        !MUTANT(MUTANT_BLOCK_UNPROBED)) {
         request_error(r, ERR_CLIENT_DISCONNECTED);
         return;
     }
@@ -878,7 +889,8 @@ void request_retry_group(struct group *g)
     g->signalled = 0;
     for (struct list *l; (l = before->next) != &g->waiting;) {
         struct request *r = LIST_OF(l, struct request, link);
-        if (r->wait_reason & (over | g->signalled) && !is_still_lock_blocked(r, g)) request_try(r, g);
+        if (r->wait_reason & (over | g->signalled) && !is_still_lock_blocked(r, g))
+            request_try(r, g);
         if (g->node->dead) return;
         if (before->next == l) before = l; /* else what came behind it has its place */
     }
@@ -889,11 +901,13 @@ void request_retry_group(struct group *g)
 static bool wait_reason_holds(const struct request *r, struct group *g)
 {
     const struct request *root = r->parent ? r->parent : r;
-    if (r->wait_reason == WAIT_PIPELINE) return root->client && request_must_wait_in_pipeline(root->client, root);
+    if (r->wait_reason == WAIT_PIPELINE)
+        return root->client && request_must_wait_in_pipeline(root->client, root);
     if (r->wait_reason == WAIT_LEADER)
         return group_serves(g) || !peer_out(g->node, group_leader_node(g));
     if (r->wait_reason == WAIT_LOCK)
-        return g->locks.owners || r->claim || g->reshape_position || g->tick_timer.at <= g->txn_pause_until + TICK;
+        return g->locks.owners || r->claim || g->reshape_position ||
+               g->tick_timer.at <= g->txn_pause_until + TICK;
     return r->wait_reason != WAIT_ANY_REASON;
 }
 
@@ -904,7 +918,8 @@ void requests_check(struct node *n)
         for (struct list *l = g->waiting.next; l != &g->waiting && !g->busy; l = l->next) {
             const struct request *r = LIST_OF(l, struct request, link);
             ASSERT(r->wait_reason & g->wait_reasons);
-            ASSERT(r->state != REQUEST_WAITING || r->wait_reason & g->signalled || wait_reason_holds(r, g));
+            ASSERT(r->state != REQUEST_WAITING || r->wait_reason & g->signalled ||
+                   wait_reason_holds(r, g));
         }
     }
 }
@@ -912,7 +927,7 @@ void requests_check(struct node *n)
 /* ---- from peers ---- */
 
 void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,
-                    struct shared_buf *frame)
+                       struct shared_buf *frame)
 {
     struct node *n = p->node;
     struct group *g = group_find(n, w->group);
@@ -923,7 +938,8 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     buf_clear(&n->scratch2);
     int64_t wait = 0, timeout = 0;
     bool admitted =
-        admission_check(&(struct admission){ADMISSION_PEER, .cluster_version = CLUSTER_VERSION}, cmd, &w->args, &none);
+        admission_check(&(struct admission){ADMISSION_PEER, .cluster_version = CLUSTER_VERSION},
+                        cmd, &w->args, &none);
     bool waits = admitted && cmd->kind == CMD_IS_WAIT;
     if (waits)
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
@@ -1131,7 +1147,8 @@ static void request_expired(struct request *r)
  * that node would know neither the cause nor that nothing was executed. */
 static bool is_refused_early(const struct request *r)
 {
-    if (r->state != REQUEST_WAITING || r->node->now + EARLY_REJECT_MARGIN <= r->deadline) return false;
+    if (r->state != REQUEST_WAITING || r->node->now + EARLY_REJECT_MARGIN <= r->deadline)
+        return false;
     if (r->lock_blocked) return true;
     bool in_progress = r->offload || r->staged || r->awaits_credit || r->wait_replicas;
     return r->origin && !in_progress && is_for_client(r) && !txn_is_group_command(r->command) &&
@@ -1142,21 +1159,24 @@ static bool is_refused_early(const struct request *r)
 static bool deadline_is_paused(const struct request *r)
 {
     const struct client *c = r->parent ? r->parent->client : r->client;
-    return r->origin ? r->awaits_credit || (r->order_follower && !order_head_is_lock_blocked(r)) : c && client_is_slow_reader(c);
+    return r->origin ? r->awaits_credit || (r->order_follower && !order_head_is_lock_blocked(r))
+                     : c && client_is_slow_reader(c);
 }
 
 /* Nearly all end long before their time, so they share one alarm. */
 void request_check_deadlines(struct timer *timer)
 {
     struct node *n = LIST_OF(timer, struct node, deadline_timer);
-    uint64_t before = n->deadlines_checked_at, soonest = before + n->request_count * DEADLINE_CHECK_NS_PER_REQUEST;
+    uint64_t before = n->deadlines_checked_at,
+             soonest = before + n->request_count * DEADLINE_CHECK_NS_PER_REQUEST;
     struct list *next;
     if (n->now < soonest) return timer_set(&n->timers, &n->deadline_timer, soonest);
     n->deadlines_checked_at = n->now;
     for (struct list *l = n->requests.next; l != &n->requests; l = next) {
         next = l->next;
         struct request *r = LIST_OF(l, struct request, all);
-        uint64_t passed = n->now - (r->arrived_at > before && r->arrived_at <= n->now ? r->arrived_at : before);
+        uint64_t passed =
+            n->now - (r->arrived_at > before && r->arrived_at <= n->now ? r->arrived_at : before);
         bool paused = deadline_is_paused(r) && r->deadline < UINT64_MAX - passed;
         request_set_deadline(r, r->deadline + (paused ? passed : 0));
         if (is_refused_early(r))
@@ -1198,7 +1218,8 @@ void request_free_all(struct node *n)
     map_deinit(&n->requests_by_id);
     map_deinit(&n->order_heads);
     struct list *spare;
-    while ((spare = list_pop(&n->spare_requests))) request_destroy(LIST_OF(spare, struct request, all));
+    while ((spare = list_pop(&n->spare_requests)))
+        request_destroy(LIST_OF(spare, struct request, all));
 }
 
 /* A LOCK that still waits must not begin what has ended. */

@@ -8,8 +8,9 @@
 #include "redis/command/admission.h"
 
 struct router_hooks {
-    bool (*intercept_reply)(struct request *r); /* a client's has its reply. True: it waits for another one */
-    void (*on_free)(struct request *r);  /* one that was kept is freed */
+    bool (*intercept_reply)(
+        struct request *r); /* a client's has its reply. True: it waits for another one */
+    void (*on_free)(struct request *r);     /* one that was kept is freed */
     void (*cross_group)(struct request *r); /* its keys are of several groups after all */
     /* Returns true for a blocking command that must not run because its client has disconnected. */
     bool (*abandoned)(const struct request *r);
@@ -28,32 +29,33 @@ struct request {
     struct list all;  /* node->requests, resting or spare_requests */
     struct node *node;
     uint8_t state;
-    uint8_t version; /* RESP */
-    uint8_t db;      /* that it begins in */
-    uint32_t user_id; /* of who asks (redis/acl/users.h) */
-    uint8_t wait_reason;   /* WAITING: for what (enum cause) */
+    uint8_t version;     /* RESP */
+    uint8_t db;          /* that it begins in */
+    uint32_t user_id;    /* of who asks (redis/acl/users.h) */
+    uint8_t wait_reason; /* WAITING: for what (enum cause) */
     bool writes;
-    bool abandoned;     /* the asker is gone: drop the reply */
-    bool sent;     /* others of its client may have been done since: it was forwarded, or kept */
-    bool failed;   /* of a parent: the reply is settled */
-    bool refused;  /* its reply says that nothing was done */
-    bool unknown;  /* ... or that nobody knows; */
-    bool gave_up; /* either of them, for want of a leader or of its locks */
-    bool maybe_executed;    /* it has a token, and an earlier try of it may have been done */
-    bool moved;    /* the leader answered WIRE_MOVED, and the local map still names its group */
-    bool mapped;   /* in node->requests_by_id */
-    bool parked;    /* in node->resting */
+    bool abandoned; /* the asker is gone: drop the reply */
+    bool sent;      /* others of its client may have been done since: it was forwarded, or kept */
+    bool failed;    /* of a parent: the reply is settled */
+    bool refused;   /* its reply says that nothing was done */
+    bool unknown;   /* ... or that nobody knows; */
+    bool gave_up;   /* either of them, for want of a leader or of its locks */
+    bool maybe_executed; /* it has a token, and an earlier try of it may have been done */
+    bool moved;  /* the leader answered WIRE_MOVED, and the local map still names its group */
+    bool mapped; /* in node->requests_by_id */
+    bool parked; /* in node->resting */
     uint64_t id;
     uint32_t group;
     const struct command *command;
-    struct cmd_args args; /* into bytes */
+    struct cmd_args args;           /* into bytes */
     struct shared_buf *shared_args; /* ... or into this, if they are large; else NULL */
-    uint64_t arrived_at;        /* when it was made: here, whoever asked */
+    uint64_t arrived_at;            /* when it was made: here, whoever asked */
     uint64_t deadline;
     uint32_t misses;
     struct reply_barrier barrier; /* once evaluated here */
-    size_t charged_bytes;   /* of its arguments, in the client's async_bytes */
-    size_t reserved_bytes;  /* of its reply, in the client's reserved: what it may be, then what it is */
+    size_t charged_bytes;         /* of its arguments, in the client's async_bytes */
+    size_t reserved_bytes; /* of its reply, in the client's reserved: what it may be, then what it
+                              is */
 
     /* who asked: one of these */
     struct client *client; /* a client of mine; `seq` is its answer */
@@ -64,14 +66,14 @@ struct request {
     struct request *parent; /* a command that is spread over groups */
 
     /* flow_control.c. Where it is forwarded from: */
-    uint16_t sent_to;  /* the leader's node */
-    size_t reply_credit;       /* bytes for its reply there */
-    size_t credit_needed;     /* the reply takes so much, and waits for room; 0: it does not */
-    size_t credit_granted;    /* in the peer's */
+    uint16_t sent_to;        /* the leader's node */
+    size_t reply_credit;     /* bytes for its reply there */
+    size_t credit_needed;    /* the reply takes so much, and waits for room; 0: it does not */
+    size_t credit_granted;   /* in the peer's */
     struct list credit_link; /* in node->wants, until it is allowed */
     /* ... and at the leader: */
-    bool awaits_credit;   /* waits for room */
-    bool order_head;   /* of its asker's in the group: in node->first_of, */
+    bool awaits_credit;  /* waits for room */
+    bool order_head;     /* of its asker's in the group: in node->first_of, */
     bool order_follower; /* ... or behind that one, in its: */
     struct list followers;
 
@@ -83,36 +85,37 @@ struct request {
     uint64_t items;
     uint64_t cursor; /* SCAN: where it goes on */
 
-    struct timer *owner_timer; /* of who carries it out: rung when its turn may have come, or its client
-                             has gone; or NULL */
+    struct timer *owner_timer; /* of who carries it out: rung when its turn may have come, or its
+                             client has gone; or NULL */
 
     struct slice_waiter slice; /* it is WAITING in its group's list meanwhile */
     struct layers_fetch fetch;
-    bool long_running;        /* it takes long: it is done off the reactor */
-    struct offload *offload;   /* ... and as far as that is; NULL: not begun (offload.c) */
-    uint64_t age;        /* ... as a transaction's, if it needs locks for that; 0: none yet */
-    struct staged_write *staged; /* what is written of it before it runs; NULL: nothing (staged_write.c) */
+    bool long_running;       /* it takes long: it is done off the reactor */
+    struct offload *offload; /* ... and as far as that is; NULL: not begun (offload.c) */
+    uint64_t age;            /* ... as a transaction's, if it needs locks for that; 0: none yet */
+    struct staged_write
+        *staged; /* what is written of it before it runs; NULL: nothing (staged_write.c) */
 
     struct blocked *blocked; /* its client waits, or waited, for a key (blocked.c); else NULL */
     struct waiter *waiter;   /* at the leader: in group->waits, and nowhere else */
-    uint64_t blocked_since;    /* of a SYNOD AWAIT: when its client began to; 0: it does not wait */
-    bool changes_setting;            /* cluster_config.c */
+    uint64_t blocked_since;  /* of a SYNOD AWAIT: when its client began to; 0: it does not wait */
+    bool changes_setting;    /* cluster_config.c */
     bool sleeping;           /* DEBUG SLEEP: done at the deadline */
     uint32_t wait_replicas;  /* WAIT: one more than must have wait_position on disk; 0: no WAIT */
     uint64_t wait_position;
-    bool wait_disks;            /* WAITAOF: the reply has two numbers */
-    bool traced;                /* TRACE: the reply is wrapped (trace.c) */
-    bool watching;              /* WATCH: the reply is kept (multi.c) */
-    bool selects;               /* EXEC: if it is done, its client is in */
-    uint8_t selected;           /* ... this database (multi.c) */
-    bool cancelled;            /* LOCK: its transaction has ended meanwhile */
-    struct buf *report;         /* the asker's, who wants reply and report apart; else NULL */
-    uint64_t *visible_position_out;             /* `done` is told hold.upto here; or NULL */
-    struct timeline *timeline;  /* at the leader */
-    bool lock_blocked;                /* it waits for keys that a transaction has locked */
-    struct lock_wait lock_wait; /* CAUSE_LOCK: it is not retried while this key blocks it */
-    struct lock_claim *claim;   /* its place in the group's lock queue; NULL: none */
-    bool keyed;                 /* `slot` says where it belongs, whatever becomes of its group */
+    bool wait_disks;                /* WAITAOF: the reply has two numbers */
+    bool traced;                    /* TRACE: the reply is wrapped (trace.c) */
+    bool watching;                  /* WATCH: the reply is kept (multi.c) */
+    bool selects;                   /* EXEC: if it is done, its client is in */
+    uint8_t selected;               /* ... this database (multi.c) */
+    bool cancelled;                 /* LOCK: its transaction has ended meanwhile */
+    struct buf *report;             /* the asker's, who wants reply and report apart; else NULL */
+    uint64_t *visible_position_out; /* `done` is told hold.upto here; or NULL */
+    struct timeline *timeline;      /* at the leader */
+    bool lock_blocked;              /* it waits for keys that a transaction has locked */
+    struct lock_wait lock_wait;     /* CAUSE_LOCK: it is not retried while this key blocks it */
+    struct lock_claim *claim;       /* its place in the group's lock queue; NULL: none */
+    bool keyed; /* `slot` says where it belongs, whatever becomes of its group */
     uint16_t slot;
     uint16_t slot_hi; /* of a child: it concerns the slots [slot, slot_hi); else 0 */
     uint64_t began;
@@ -120,7 +123,7 @@ struct request {
     router_done_fn *done;
     void *done_ctx;
 
-    struct buf messages;      /* of its reply: published when it ends, if it is DONE */
+    struct buf messages;     /* of its reply: published when it ends, if it is DONE */
     struct buf bytes, reply; /* last: a spare request keeps their memory */
 };
 
@@ -128,11 +131,11 @@ struct request {
 /* All that the request concerns? */
 static inline bool group_has_slots_of(const struct group *g, const struct request *r)
 {
-    return !r->keyed || (group_has_slot(g, r->slot) &&
-                         (!r->slot_hi || r->slot_hi <= g->slot_hi || MUTANT(MUTANT_SERVE_SPLIT_OFF_SLOTS)));
+    return !r->keyed || (group_has_slot(g, r->slot) && (!r->slot_hi || r->slot_hi <= g->slot_hi ||
+                                                        MUTANT(MUTANT_SERVE_SPLIT_OFF_SLOTS)));
 }
 void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,
-                    struct shared_buf *frame);
+                       struct shared_buf *frame);
 void request_on_reply(struct peer *p, const struct wire_reply *w);
 void request_peer_lost(struct peer *p);
 void request_conn_lost(struct node *n,
@@ -148,31 +151,31 @@ void request_check_deadlines(struct timer *timer);
 void request_client_gone(struct node *n, struct client *c);
 void request_free(struct request *r);
 void request_free_all(struct node *n);
-#define ERR_LEADER_CHANGED                                                                              \
+#define ERR_LEADER_CHANGED                                                                         \
     "TRYAGAIN the leadership of the group moved before this was done; nothing was changed, send "  \
     "it again"
-#define ERR_OVERTAKEN                                                                             \
+#define ERR_OVERTAKEN                                                                              \
     "TRYAGAIN its keys turned out to be of several groups (a script came to "                      \
     "some that it did not declare, or a group was split), and what was sent "                      \
     "behind it was done first; nothing of it was done, send it again"
 #define ERR_CLIENT_DISCONNECTED "TRYAGAIN the client has disconnected; nothing was changed"
-#define ERR_OUTCOME_UNKNOWN                                                                               \
+#define ERR_OUTCOME_UNKNOWN                                                                        \
     "UNKNOWN the leader was lost before the outcome was known; the write may or may not have "     \
     "been done"
 void trace_reply(struct request *r, struct bytes wire);
 #define REQUEST_DEADLINE (10000 * MS)
-#define ERR_LOCK_TIMEOUT                                                                                \
+#define ERR_LOCK_TIMEOUT                                                                           \
     "TRYAGAIN keys of this command were locked by a transaction for 9 s (TXN LIST shows it); "     \
     "nothing was changed"
 /* A request that nobody has asked for yet; it ends with request_done, or request_free. */
 struct request *request_new(struct node *n);
 /* Gives it a command: its own copy of the arguments, a deadline. */
 void request_set_command(struct request *r, const struct command *cmd, const struct cmd_args *a,
-                  uint8_t version);
+                         uint8_t version);
 /* A client's command that is not of one group, or has a life of its own: RUNNING, with nothing
  * behind it done before it. */
 struct request *request_new_parent(struct client *c, const struct command *cmd,
-                               const struct cmd_args *a);
+                                   const struct cmd_args *a);
 /* It has no deadline, so nobody looks at it until something happens; or it has one again. */
 void request_set_parked(struct request *r, bool parked);
 /* What waits behind it, or it itself, is looked at again. */
@@ -213,8 +216,10 @@ void request_fail(struct request *r, enum wire_status status);
 /* ---- staged_write.c ---- */
 /* Of what is too large for one entry. ahead_write, each time that the leader looks at it.
  * True: the command may run, with what ahead_tell adds to its options. */
-struct bytes staged_string_arg(const struct command *cmd, const struct cmd_args *a); /* or nothing */
-bool staged_write_step(struct request *r, struct group *g, const struct offload_result *offloaded);  /* away_made */
+struct bytes staged_string_arg(const struct command *cmd,
+                               const struct cmd_args *a); /* or nothing */
+bool staged_write_step(struct request *r, struct group *g,
+                       const struct offload_result *offloaded); /* away_made */
 void staged_fill_options(struct request *r, struct eval_options *o);
 void staged_free(struct request *r);
 
@@ -226,7 +231,8 @@ struct row_copies {
     size_t bytes;    /* allocated for all rows */
 };
 bool row_copies_find(const struct row_copies *l, struct bytes key, struct bytes *value);
-struct bytes row_copies_add(struct row_copies *l, struct bytes key, struct bytes value); /* not lent before */
+struct bytes row_copies_add(struct row_copies *l, struct bytes key,
+                            struct bytes value); /* not lent before */
 void row_copies_free(struct row_copies *l);
 /* One step toward it, for a `lengthy` request in its group's waiting list that could be evaluated
  * now. Its arguments must be its own. False: it waits for more locks. */
@@ -236,8 +242,9 @@ bool offload_step(struct request *r, struct group *g);
 bool offload_lock(struct request *r, struct group *g);
 /* Has it them still? If not, all that was done for it is dropped. */
 bool offload_has_locks(struct request *r, struct group *g);
-const struct offload_result *offload_result(const struct request *r); /* NULL: not yet; good until away_free */
-void offload_free(struct request *r); /* what there is of it; nothing is under way */
+const struct offload_result *
+offload_result(const struct request *r); /* NULL: not yet; good until away_free */
+void offload_free(struct request *r);    /* what there is of it; nothing is under way */
 
 /* ---- key_wait.c ---- */
 /* Of a SYNOD AWAIT of this node's: it says for how long its client has waited now. */
@@ -249,7 +256,8 @@ void key_wait_wake(void *ctx, void *request);
 
 /* ---- flow_control.c ---- */
 void credit_grant_waiting(struct node *n); /* lets large replies come whose turn it is */
-void credit_received(struct peer *p, const struct wire_command *w); /* about one that waits for room */
+void credit_received(struct peer *p,
+                     const struct wire_command *w); /* about one that waits for room */
 /* The leader says how much its reply takes; it is not forwarded any
  * more. */
 void credit_on_request(struct request *r, struct bytes size);
@@ -264,8 +272,8 @@ void credit_request(struct request *r);
 bool order_queue_behind(struct request *r);
 /* For a request that follows: is the first one of its client waiting for a lock? */
 bool order_head_is_lock_blocked(const struct request *r);
-void order_become_head(struct request *r);  /* those that come later stay behind it from now on; */
-void order_advance(struct request *r); /* ... and not any more */
+void order_become_head(struct request *r); /* those that come later stay behind it from now on; */
+void order_advance(struct request *r);     /* ... and not any more */
 
 /* ---- fanout.c ---- */
 void request_fanout(struct client *c, const struct command *cmd, const struct cmd_args *a);

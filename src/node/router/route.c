@@ -13,7 +13,7 @@ static bool code_of(const struct command *cmd, const struct cmd_args *a, struct 
 }
 
 void script_note_cross_group(struct node *n, const struct command *cmd, const struct cmd_args *a,
-                        bool cross_group)
+                             bool cross_group)
 {
     struct bytes code;
     if (code_of(cmd, a, &code)) script_engine_set_cross_group(n->scripts.engine, code, cross_group);

@@ -8,8 +8,8 @@ static struct request *request_of(struct node *n, const struct router_command *c
 {
     const struct command *cmd = command_named(c->name);
     struct bytes few[STACK_ARGS_MAX];
-    struct cmd_args a = {c->count + 2 <= STACK_ARGS_MAX ? few : mem_alloc((c->count + 2) * sizeof *few),
-                         0};
+    struct cmd_args a = {
+        c->count + 2 <= STACK_ARGS_MAX ? few : mem_alloc((c->count + 2) * sizeof *few), 0};
     ASSERT(cmd);
     if (cmd->parent) a.v[a.count++] = bytes_str(cmd->parent);
     a.v[a.count++] = bytes_str(cmd->name);
@@ -33,9 +33,9 @@ void router_send(struct node *n, uint32_t group, const struct router_command *c)
     if (group < n->group_count)
         request_start(request_of(n, c), group);
     else if (c->done)
-        c->done(c->ctx,
-                (struct parsed_reply){REPLY_STATUS_TRYAGAIN,
-                                 .bytes = BYTES("TRYAGAIN this node does not know the group yet")});
+        c->done(c->ctx, (struct parsed_reply){
+                            REPLY_STATUS_TRYAGAIN,
+                            .bytes = BYTES("TRYAGAIN this node does not know the group yet")});
 }
 
 struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct router_command *c)
@@ -48,7 +48,7 @@ struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct 
 }
 
 struct request *router_send_child(struct request *parent, const struct command *cmd,
-                          const struct cmd_args *a, uint32_t group)
+                                  const struct cmd_args *a, uint32_t group)
 {
     struct request *r = request_new(parent->node);
     request_set_command(r, cmd, a, parent->version);

@@ -27,8 +27,9 @@ struct router_command {
     router_done_fn *done; /* NULL: nobody waits for the answer */
     void *ctx;
     struct buf *report; /* gets what the leader's trace says, before done is called; or NULL */
-    uint64_t *visible_position;     /* likewise: whoever has applied that has all that the answer tells */
-    uint64_t timeout_ns;    /* ns; 0: as long as any request may take */
+    uint64_t
+        *visible_position; /* likewise: whoever has applied that has all that the answer tells */
+    uint64_t timeout_ns;   /* ns; 0: as long as any request may take */
     uint8_t db;
 };
 
@@ -39,12 +40,13 @@ void router_send(struct node *n, uint32_t group, const struct router_command *c)
 struct request *router_send_to_slot(struct node *n, uint16_t slot, const struct router_command *c);
 /* A part of what `parent` asks of several groups; its reply is added to the parent's (fanout.c). */
 struct request *router_send_child(struct request *parent, const struct command *cmd,
-                          const struct cmd_args *a, uint32_t group);
+                                  const struct cmd_args *a, uint32_t group);
 /* One that is sent nowhere: a coordinator on this node sees to it, and ends it by request_done. */
 struct request *router_new_local(struct node *n, const struct router_command *c);
 
 static inline void router_send_args(struct node *n, uint32_t group, const char *name,
-                            const struct bytes *arg, uint32_t count, router_done_fn *done, void *ctx)
+                                    const struct bytes *arg, uint32_t count, router_done_fn *done,
+                                    void *ctx)
 {
     router_send(n, group, &(struct router_command){name, arg, count, done, .ctx = ctx});
 }

@@ -1,8 +1,8 @@
 /* What is too large for one entry of the log goes there piece by piece, ahead of its command: a
- * long string that is its argument (redis/encoding/string_value.h), or the new objects among effects that were
- * made elsewhere (redis/internal/write_set.h). Others' entries, heartbeats and votes pass between. One piece at a
- * time, the next once the last is applied and, where others are served too, as long again after
- * that: they have half of the disk.
+ * long string that is its argument (redis/encoding/string_value.h), or the new objects among
+ * effects that were made elsewhere (redis/internal/write_set.h). Others' entries, heartbeats and
+ * votes pass between. One piece at a time, the next once the last is applied and, where others are
+ * served too, as long again after that: they have half of the disk.
  *
  * Whatever becomes of the request until its command runs, nothing has happened that anybody sees;
  * after another leadership, or elsewhere, it begins again. */
@@ -14,10 +14,10 @@
 
 struct staged_write {
     uint32_t group, term; /* for which all this is */
-    uint64_t position;   /* of the last piece */
+    uint64_t position;    /* of the last piece */
     uint64_t sent_at, next_at;
     uint64_t evaluated_before; /* commands done here by then */
-    size_t piece_bytes;    /* bytes */
+    size_t piece_bytes;        /* bytes */
     struct staged_string staged_string;
     struct bytes effects; /* empty: it is the string */
     struct write_set_staging staged_effects;
@@ -33,7 +33,8 @@ struct bytes staged_string_arg(const struct command *cmd, const struct cmd_args 
 static struct bytes large_effects(const struct request *r, const struct group *g,
                                   const struct offload_result *offloaded)
 {
-    struct bytes effects = offloaded ? offloaded->effects : txn_apply_effects(&g->locks, r->command, &r->args);
+    struct bytes effects =
+        offloaded ? offloaded->effects : txn_apply_effects(&g->locks, r->command, &r->args);
     return effects.size > g->shard->batch_max ? effects : (struct bytes){0};
 }
 
@@ -47,12 +48,14 @@ void staged_free(struct request *r)
 void staged_fill_options(struct request *r, struct eval_options *o)
 {
     if (r->staged && r->staged->effects.size) o->staged_effects = &r->staged->staged_effects;
-    if (r->staged && r->staged->staged_string.bytes.size) o->staged_string = &r->staged->staged_string;
+    if (r->staged && r->staged->staged_string.bytes.size)
+        o->staged_string = &r->staged->staged_string;
 }
 
 static bool is_written(const struct staged_write *a)
 {
-    return a->staged_string.written == a->staged_string.bytes.size && a->staged_effects.at == a->effects.size;
+    return a->staged_string.written == a->staged_string.bytes.size &&
+           a->staged_effects.at == a->effects.size;
 }
 
 static void write_piece(void *ctx, struct view *v)
@@ -74,7 +77,8 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
     if (!a || a->group != g->id || a->term != g->term) {
         staged_free(r);
         a = r->staged = mem_zalloc(sizeof *a);
-        *a = (struct staged_write){.group = g->id, .term = g->term, .piece_bytes = g->shard->batch_max};
+        *a = (struct staged_write){
+            .group = g->id, .term = g->term, .piece_bytes = g->shard->batch_max};
         a->staged_string.slot = r->slot;
     }
     a->staged_string.bytes = string, a->effects = effects; /* they may have been copied meanwhile */
@@ -89,8 +93,8 @@ bool staged_write_step(struct request *r, struct group *g, const struct offload_
     struct shard_task task = {.run = write_piece, .ctx = a};
     uint64_t seen_position;
     io_set_activity(n->io, "writing ahead", g->id);
-    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random), &seen_position) !=
-        SHARD_DONE) {
+    if (shard_evaluate(g->shard, &n->view, &task, group_time_ms(g), prng_u64(&n->random),
+                       &seen_position) != SHARD_DONE) {
         staged_free(r);
         return n->view.refused != VIEW_RETRY_LATER; /* the command will be told what is wrong */
     }

@@ -49,8 +49,8 @@ bool chunker_has_queued(const struct chunker *b, uint64_t order)
     return lane_of(b, order) != NULL;
 }
 
-void chunker_send(struct chunker *b, uint64_t order, struct buf *head, struct shared_buf *const *values,
-              uint32_t count)
+void chunker_send(struct chunker *b, uint64_t order, struct buf *head,
+                  struct shared_buf *const *values, uint32_t count)
 {
     struct queued_frame *l = mem_zalloc(sizeof *l + count * sizeof *l->value);
     l->head = *head;
@@ -111,7 +111,8 @@ static void lane_send(struct chunker *b, struct lane *lane, struct buf *out)
 void chunker_flush(struct chunker *b, struct io_conn *c)
 {
     if (list_empty(&b->lanes)) return;
-    while (!list_empty(&b->lanes) && (io_conn_backlog(c) < CHUNKER_BACKLOG_MAX || MUTANT(MUTANT_LARGE_FRAME_FIRST)))
+    while (!list_empty(&b->lanes) &&
+           (io_conn_backlog(c) < CHUNKER_BACKLOG_MAX || MUTANT(MUTANT_LARGE_FRAME_FIRST)))
         lane_send(b, LIST_OF(b->lanes.next, struct lane, link), io_conn_out(c));
     if (!list_empty(&b->lanes)) io_conn_request_drained(c);
 }
@@ -130,7 +131,8 @@ static bool chunk_begin(struct chunker *b, const struct wire_chunk *p)
     return true;
 }
 
-size_t chunker_receive(struct chunker *b, struct bytes in, struct bytes *frame, struct shared_buf **assembled)
+size_t chunker_receive(struct chunker *b, struct bytes in, struct bytes *frame,
+                       struct shared_buf **assembled)
 {
     size_t head = 0;
     *assembled = NULL;
@@ -162,7 +164,8 @@ void chunker_reset(struct chunker *b)
 {
     for (struct list *i; (i = list_pop(&b->lanes));) {
         struct lane *lane = LIST_OF(i, struct lane, link);
-        while ((i = list_pop(&lane->frames))) queued_frame_free(LIST_OF(i, struct queued_frame, link));
+        while ((i = list_pop(&lane->frames)))
+            queued_frame_free(LIST_OF(i, struct queued_frame, link));
         mem_free(lane);
     }
     shared_buf_release(b->incoming);

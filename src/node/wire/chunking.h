@@ -15,15 +15,15 @@
 #include "base/list.h"
 #include "node/wire/shared_buf.h"
 
-#define WIRE_CHUNK_BYTES  (64u << 10) /* a frame larger than this goes in pieces of as much */
+#define WIRE_CHUNK_BYTES    (64u << 10) /* a frame larger than this goes in pieces of as much */
 #define CHUNKER_BACKLOG_MAX (IO_OUT_HIGH - 2 * WIRE_CHUNK_BYTES)
 
 struct chunker {
     struct list lanes; /* one for each order of which something waits; the first one's turn it is */
-    size_t queued_bytes;    /* bytes that are not in the out-buffer yet */
+    size_t queued_bytes;         /* bytes that are not in the out-buffer yet */
     struct shared_buf *incoming; /* NULL: no large frame is arriving */
-    size_t received_bytes;          /* of it */
-    size_t chunk_left;         /* bytes that the present piece still lacks */
+    size_t received_bytes;       /* of it */
+    size_t chunk_left;           /* bytes that the present piece still lacks */
 };
 
 void chunker_init(struct chunker *b);
@@ -31,8 +31,8 @@ void chunker_reset(struct chunker *b); /* the connection ended */
 
 /* Sends a frame: the bytes in `head`, whose memory is taken over, and behind them those of the
  * values, which are held until they are sent. order 0: in none. */
-void chunker_send(struct chunker *b, uint64_t order, struct buf *head, struct shared_buf *const *values,
-              uint32_t count);
+void chunker_send(struct chunker *b, uint64_t order, struct buf *head,
+                  struct shared_buf *const *values, uint32_t count);
 /* Something large of this order waits, or is under way: what is sent of it goes through bulk_put.
  */
 bool chunker_has_queued(const struct chunker *b, uint64_t order);
@@ -42,6 +42,7 @@ void chunker_flush(struct chunker *b, struct io_conn *c);
 /* Takes the next frame off what arrived. Returns how many bytes are done with; 0: more must come
  * first; SIZE_MAX: not a frame of ours. *frame is set if one is whole; then *whole, if it came in
  * pieces, is the value that it is all of, and the caller's. */
-size_t chunker_receive(struct chunker *b, struct bytes in, struct bytes *frame, struct shared_buf **assembled);
+size_t chunker_receive(struct chunker *b, struct bytes in, struct bytes *frame,
+                       struct shared_buf **assembled);
 
 #endif

@@ -52,8 +52,9 @@ static void body_encode(const struct identity *id, struct buf *out)
     buf_u64(out, id->incarnation);
     buf_u32(out, id->groups);
     buf_u32(out, id->replicas);
-    buf_u8(out, (uint8_t)((id->bootstrapped ? FLAG_BOOTSTRAPPED : 0) | (id->witness ? FLAG_WITNESS : 0) |
-                          (id->rolled_back ? FLAG_ROLLED_BACK : 0)));
+    buf_u8(out,
+           (uint8_t)((id->bootstrapped ? FLAG_BOOTSTRAPPED : 0) | (id->witness ? FLAG_WITNESS : 0) |
+                     (id->rolled_back ? FLAG_ROLLED_BACK : 0)));
     buf_u16(out, id->node_count);
     for (int i = 1; i <= id->node_count; i++) {
         buf_blob(out, bytes_str(id->address[i]));
@@ -126,7 +127,8 @@ enum identity_result identity_load(struct io *io, struct identity *id)
     if (error) return IDENTITY_E_IO;
     *id = (struct identity){0};
     for (uint64_t i = 0; i < IDENTITY_COPIES; i++) {
-        if (io_file_read_blocking(io, file, block, sizeof block, i * IO_BLOCK) != (int64_t)sizeof block)
+        if (io_file_read_blocking(io, file, block, sizeof block, i * IO_BLOCK) !=
+            (int64_t)sizeof block)
             continue;
         for (size_t b = 0; b < sizeof block; b++)
             if (block[b]) last_written = (int)i;
@@ -167,7 +169,8 @@ int identity_save(struct io *io, struct identity *id)
 
 void identity_new_incarnation(struct identity *id, uint64_t random)
 {
-    memmove(&id->history.id[1], &id->history.id[0], sizeof id->history.id - sizeof id->history.id[0]);
+    memmove(&id->history.id[1], &id->history.id[0],
+            sizeof id->history.id - sizeof id->history.id[0]);
     id->history.id[0] = random | 1;
     id->incarnation++;
 }
@@ -182,12 +185,14 @@ void identity_forget_peers(struct identity *id)
 /* Lives of longer ago than a node tells are compared by their number alone: whoever knows one of
  * them was away for all starts since, and a copy that was started as often alone, spoke to nobody.
  */
-enum identity_verdict identity_compare(struct incarnation known, uint64_t incarnation, const uint64_t *history)
+enum identity_verdict identity_compare(struct incarnation known, uint64_t incarnation,
+                                       const uint64_t *history)
 {
     if (!known.id) return IDENTITY_LATER;
     if (known.number > incarnation) return IDENTITY_ROLLED_BACK;
     uint64_t ago = incarnation - known.number;
-    if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id && !MUTANT(MUTANT_INCARNATION_ID_IGNORED))
+    if (ago < IDENTITY_INCARNATIONS && history[ago] != known.id &&
+        !MUTANT(MUTANT_INCARNATION_ID_IGNORED))
         return IDENTITY_ROLLED_BACK;
     return ago ? IDENTITY_LATER : IDENTITY_SAME;
 }

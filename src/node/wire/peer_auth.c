@@ -7,8 +7,7 @@
 
 static void mac(struct bytes key, struct bytes text, uint8_t out[PEER_AUTH_SIZE])
 {
-    bool ok =
-        HMAC(EVP_sha256(), key.data, (int)key.size, text.data, text.size, out, NULL) != NULL;
+    bool ok = HMAC(EVP_sha256(), key.data, (int)key.size, text.data, text.size, out, NULL) != NULL;
     ASSERT(ok);
 }
 
@@ -34,7 +33,7 @@ static void respond(const struct peer_auth *p, struct buf *out)
 }
 
 void peer_auth_begin(struct peer_auth *p, struct bytes secret, bool dials, const uint64_t nonce[4],
-                 struct buf *out)
+                     struct buf *out)
 {
     *p = (struct peer_auth){secret.size ? PEER_AUTH_CHALLENGE : PEER_AUTH_DONE, dials, secret};
     if (!secret.size) return;

@@ -255,19 +255,33 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
     uint64_t unfit = r->disk_full + 2u * r->stopping; /* level 0 takes both for a full disk */
-    const uint64_t v[] = {r->leads,     r->keys,       r->disk_bytes,
-                          r->wal_bytes, r->disk_free_bytes, r->memory_bytes,
-                          r->ops_per_s, r->uptime_s,   r->uring,
-                          r->epoch,     r->echo,       r->write_us,
-                          r->slow_wal,      r->complete,       r->partitioned,
-                          r->reachable_nodes,     r->workers,    r->tasks,
-                          r->pins,      unfit,         (uint64_t)r->wall_ms};
+    const uint64_t v[] = {r->leads,
+                          r->keys,
+                          r->disk_bytes,
+                          r->wal_bytes,
+                          r->disk_free_bytes,
+                          r->memory_bytes,
+                          r->ops_per_s,
+                          r->uptime_s,
+                          r->uring,
+                          r->epoch,
+                          r->echo,
+                          r->write_us,
+                          r->slow_wal,
+                          r->complete,
+                          r->partitioned,
+                          r->reachable_nodes,
+                          r->workers,
+                          r->tasks,
+                          r->pins,
+                          unfit,
+                          (uint64_t)r->wall_ms};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) buf_varint(out, v[i]);
 }
 
 void wire_get_report(struct reader *in, struct wire_report *r)
 {
-    uint64_t *v[] = {&r->leads,      &r->keys,         &r->disk_bytes, &r->wal_bytes,
+    uint64_t *v[] = {&r->leads,           &r->keys,         &r->disk_bytes, &r->wal_bytes,
                      &r->disk_free_bytes, &r->memory_bytes, &r->ops_per_s,  &r->uptime_s};
     for (size_t i = 0; i < sizeof v / sizeof *v; i++) *v[i] = reader_varint(in);
     r->uring = reader_varint(in) != 0;

@@ -1,5 +1,6 @@
-/* wire: frames between nodes (docs/internals/formats.md, "Between nodes"), large ones in pieces (chunking.h), and
- * who a node is (identity.h). For every room; it knows no node, and trusts no byte.
+/* wire: frames between nodes (docs/internals/formats.md, "Between nodes"), large ones in pieces
+ * (chunking.h), and who a node is (identity.h). For every room; it knows no node, and trusts no
+ * byte.
  *
  *   size:4 of what follows the header · magic:2 "sy" · type:1 · version:1 · checksum:8 (XXH3 of
  * type and payload) · payload
@@ -26,23 +27,23 @@ enum wire_type {
     WIRE_HELLO = 1,
     WIRE_REFUSE, /* text: why the other end may not take part; it ends */
     WIRE_HEARTBEAT,
-    WIRE_HEARTBEAT_REPLY,     /* to a heartbeat */
-    WIRE_STATE,      /* per group: how far the sender is */
-    WIRE_PAXOS,      /* group:4, message */
-    WIRE_COMMAND,    /* rows: clients' commands for groups that the receiver leads */
-    WIRE_REPLY,      /* rows: to commands */
-    WIRE_JOIN,       /* instead of a HELLO, by a node that is of no cluster yet: let me in */
-    WIRE_JOINED,     /* its answer: the node id, the cluster, the map */
-    WIRE_RING_REQUEST,   /* rows of the cluster map above an epoch, please */
-    WIRE_RING,       /* rows of the cluster map */
-    WIRE_CREATE,     /* by a group's leader: you are to have a replica */
-    WIRE_SNAP_BEGIN, /* by a group's leader: a snapshot for your replica follows */
+    WIRE_HEARTBEAT_REPLY, /* to a heartbeat */
+    WIRE_STATE,           /* per group: how far the sender is */
+    WIRE_PAXOS,           /* group:4, message */
+    WIRE_COMMAND,         /* rows: clients' commands for groups that the receiver leads */
+    WIRE_REPLY,           /* rows: to commands */
+    WIRE_JOIN,            /* instead of a HELLO, by a node that is of no cluster yet: let me in */
+    WIRE_JOINED,          /* its answer: the node id, the cluster, the map */
+    WIRE_RING_REQUEST,    /* rows of the cluster map above an epoch, please */
+    WIRE_RING,            /* rows of the cluster map */
+    WIRE_CREATE,          /* by a group's leader: you are to have a replica */
+    WIRE_SNAP_BEGIN,      /* by a group's leader: a snapshot for your replica follows */
     WIRE_SNAP_CHUNK,
     WIRE_SNAP_ACK, /* what the receiver has of it */
     WIRE_JOB,      /* of jobs: a job_msg (node/jobs/jobs.h) */
     WIRE_CHUNK,    /* of a large frame: where it belongs, bytes (node/wire/chunking.h) */
-    WIRE_AUTH,    /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
-    WIRE_PUBSUB,     /* rows: subscriptions and notices (frontend/pubsub_bus.c). From level 1 on */
+    WIRE_AUTH,     /* of the secret, if there is one, before HELLO or JOIN (peer_auth.h) */
+    WIRE_PUBSUB,   /* rows: subscriptions and notices (frontend/pubsub_bus.c). From level 1 on */
 };
 
 #define WIRE_CHUNK_HEAD                                                                            \
@@ -61,7 +62,7 @@ struct wire_hello {
     struct incarnation_history history;
     uint64_t wal_end;
     uint64_t incarnation;
-    uint8_t cluster_version;   /* the highest that it can work at (ring/ring.h) */
+    uint8_t cluster_version; /* the highest that it can work at (ring/ring.h) */
     uint64_t receiver_disk;  /* the receiver's disk as the sender has recorded it; 0: not yet */
     int64_t wall_ms; /* time of day, as the sender believes it by itself (node/core/clock.h) */
     struct bytes peer, client, http, zone; /* where the sender is to be found */
@@ -74,15 +75,15 @@ struct wire_report {
     /* It wants no leaderships: its log device is slow; others hear somebody whom it does not; its
      * disk is full. */
     bool slow_wal, partitioned, disk_full, stopping;
-    int64_t wall_ms;   /* as in HELLO */
-    uint64_t reachable_nodes;    /* other nodes */
-    bool complete;         /* a row follows for every group of which the sender has a replica */
-    uint64_t write_us; /* a write of its log took, lately */
-    uint64_t epoch;    /* of its copy of the cluster map */
-    uint64_t echo;     /* t_send of the receiver's last heartbeat that the sender had seen */
-    uint64_t workers;  /* attempts of jobs' tasks that it runs at once; */
-    uint64_t tasks;    /* those that run, or wait for that */
-    uint64_t pins;     /* states that it keeps for snapshots */
+    int64_t wall_ms;          /* as in HELLO */
+    uint64_t reachable_nodes; /* other nodes */
+    bool complete;            /* a row follows for every group of which the sender has a replica */
+    uint64_t write_us;        /* a write of its log took, lately */
+    uint64_t epoch;           /* of its copy of the cluster map */
+    uint64_t echo;            /* t_send of the receiver's last heartbeat that the sender had seen */
+    uint64_t workers;         /* attempts of jobs' tasks that it runs at once; */
+    uint64_t tasks;           /* those that run, or wait for that */
+    uint64_t pins;            /* states that it keeps for snapshots */
 };
 
 struct wire_state {
@@ -94,13 +95,13 @@ struct wire_state {
     uint64_t chosen, applied, flushed, log_first;
     uint64_t keys, load; /* of its replica; commands a second, if it leads */
     bool leads;          /* the sender serves the group; */
-    bool has_lease;         /* and holds its lease: nobody else does */
+    bool has_lease;      /* and holds its lease: nobody else does */
     bool suspect;        /* its state is to be rebuilt from a peer's */
 };
 
 struct wire_command {
     uint32_t user_id; /* of who asks (redis/acl/users.h) */
-    uint64_t id;     /* of the sender, for the reply */
+    uint64_t id;      /* of the sender, for the reply */
     uint64_t
         client; /* the sender's client: its commands are done in the order in which they come */
     uint32_t group;
@@ -109,7 +110,7 @@ struct wire_command {
     uint8_t version; /* RESP */
     uint8_t db;
     bool traced;
-    uint64_t reply_credit;        /* bytes that the sender can take for the reply */
+    uint64_t reply_credit;          /* bytes that the sender can take for the reply */
     struct shared_buf *shared_args; /* sending: that the last argument lies in, or NULL */
     struct cmd_args args; /* none: it is about the command of that id, which waits for room. Room 0:
                              it is not wanted any more; id 0: nothing that the client reads is */
@@ -121,15 +122,16 @@ enum wire_status {
                       was chosen; send again */
     WIRE_UNKNOWN,  /* it may or may not have been done */
     WIRE_CROSS_GROUP,  /* nothing was done: a script came to keys of other groups */
-    WIRE_NEEDS_CREDIT,    /* nothing was done yet: the reply is larger than the room for it. It takes so
-                      much (`reply`: 8 bytes) */
-    WIRE_MOVED,    /* level 3: nothing was done, because the slot is not in this group any more */
+    WIRE_NEEDS_CREDIT, /* nothing was done yet: the reply is larger than the room for it. It takes
+                   so much (`reply`: 8 bytes) */
+    WIRE_MOVED, /* level 3: nothing was done, because the slot is not in this group any more */
 };
 
 struct wire_reply {
     uint64_t id;
     uint8_t status;
-    uint64_t visible_position; /* position in the group's log: whoever has applied that has all that was seen */
+    uint64_t visible_position; /* position in the group's log: whoever has applied that has all that
+                                  was seen */
     struct bytes reply;
     struct bytes messages; /* of one that is DONE (redis/command/message.h). From level 1 on */
 };

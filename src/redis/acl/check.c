@@ -12,7 +12,7 @@ static bool allows_key(const struct selector *s, unsigned need, struct bytes key
         struct bytes pattern = reader_blob(&r);
         if ((granted & need) != need) continue;
         if (granted & USER_PREFIX ? has_prefix(key, bytes_of(pattern.data, pattern.size - 1))
-                              : bytes_glob(pattern, key, false))
+                                  : bytes_glob(pattern, key, false))
             return true;
     }
     return false;
@@ -60,20 +60,22 @@ static struct denial check_keys(const struct selector *s, const struct command *
     struct key_check j = {s, {ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ_WRITE}};
     if (c->first && command_keys(c, a, check_key, &j) && !j.denial.kind) return j.denial;
     j = (struct key_check){s, acl_required_key_access(c, a), {.command = c}};
-    if (acl_required_global_access(c) & ACL_ACCESS_READ_WRITE & ~(unsigned)s->all_keys_access || !command_keys(c, a, check_key, &j))
+    if (acl_required_global_access(c) & ACL_ACCESS_READ_WRITE & ~(unsigned)s->all_keys_access ||
+        !command_keys(c, a, check_key, &j))
         return (struct denial){DENIED_KEY, c, BYTES("*")};
     return j.denial;
 }
 
 static struct denial check_selector(const struct selector *s, const struct command *c,
-                           const struct cmd_args *a, uint8_t db)
+                                    const struct cmd_args *a, uint8_t db)
 {
     size_t index = command_index(c);
-    if (!(s->commands[index / 64] >> index % 64 & 1) && !(a->count > 1 && allows_first_arg(s, c, a->v[1])))
+    if (!(s->commands[index / 64] >> index % 64 & 1) &&
+        !(a->count > 1 && allows_first_arg(s, c, a->v[1])))
         return (struct denial){DENIED_COMMAND, c};
     if (c->kind == CMD_IS_IDEMPOTENT) return (struct denial){0}; /* the rest is another command */
-    if (~s->databases &&
-        (acl_required_global_access(c) & ACL_ACCESS_ALL_DATABASES || acl_required_databases(c, a, db) & ~s->databases))
+    if (~s->databases && (acl_required_global_access(c) & ACL_ACCESS_ALL_DATABASES ||
+                          acl_required_databases(c, a, db) & ~s->databases))
         return (struct denial){DENIED_DATABASE, c};
     bool subscribes = c->kind == CMD_IS_SUBSCRIBE || c->kind == CMD_IS_PSUBSCRIBE;
     uint32_t channels = subscribes ? a->count - 1 : c->flags & CMD_PUBLISH ? 1 : 0;
@@ -84,8 +86,8 @@ static struct denial check_selector(const struct selector *s, const struct comma
 }
 
 /* What is told is the denial of the selector that came nearest. */
-struct denial user_check_command(const struct user *u, const struct command *c, const struct cmd_args *a,
-                         uint8_t db)
+struct denial user_check_command(const struct user *u, const struct command *c,
+                                 const struct cmd_args *a, uint8_t db)
 {
     struct denial nearest = {0};
     for (uint32_t i = 0; i < u->selectors && !(c->flags & CMD_NOAUTH); i++) {
@@ -107,7 +109,8 @@ void user_cache_add(const struct user *u, const struct command *c, const struct 
     if (!(s->commands[index / 64] >> index % 64 & 1)) return;
     if (writes ? ~s->databases != 0 : !(s->databases >> db & 1)) return;
     for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_remaining(&r);) {
-        unsigned granted = reader_u8(&r), need = USER_PREFIX | (writes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ);
+        unsigned granted = reader_u8(&r),
+                 need = USER_PREFIX | (writes ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ);
         struct bytes head = reader_blob(&r);
         if ((granted & need) != need) continue;
         head.size--;
@@ -130,13 +133,15 @@ bool user_may_read(const struct user *u, uint8_t db, struct bytes key)
     return !u;
 }
 
-static bool allows_all_matching(const struct selector *s, unsigned need, struct bytes text, bool pattern)
+static bool allows_all_matching(const struct selector *s, unsigned need, struct bytes text,
+                                bool pattern)
 {
     for (struct reader r = reader_of(buf_bytes(&s->keys)); reader_remaining(&r);) {
         uint8_t granted = reader_u8(&r);
         struct bytes rule = reader_blob(&r), head = {rule.data, rule.size - 1};
         /* A head has no special character, so none has a pattern that begins with it, so far. */
-        bool covers = granted & USER_PREFIX ? has_prefix(text, head) : pattern && bytes_equal(rule, text);
+        bool covers =
+            granted & USER_PREFIX ? has_prefix(text, head) : pattern && bytes_equal(rule, text);
         if (covers && (granted & need) == need) return true;
     }
     return false;
@@ -148,7 +153,8 @@ bool user_may_use(const struct user *u, const struct command *c, unsigned need, 
     size_t index = command_index(c);
     for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++) {
         if (!(s->commands[index / 64] >> index % 64 & 1 & s->databases)) continue;
-        if (how == USER_KEY ? allows_key(s, need, text) : allows_all_matching(s, need, text, how == USER_KEYS_MATCHING))
+        if (how == USER_KEY ? allows_key(s, need, text)
+                            : allows_all_matching(s, need, text, how == USER_KEYS_MATCHING))
             return true;
     }
     return false;

@@ -111,10 +111,11 @@ struct acl_key_access acl_required_key_access(const struct command *c, const str
         {{ACL_ACCESS_READ_WRITE, ACL_ACCESS_READ}, " pfmerge "},
     };
     if (!(c->flags & CMD_WRITE)) {
-        uint8_t need = is_named_in(c, " exists type touch watch object memory strlen hlen llen scard "
-                                   "zcard xlen hstrlen hexists sismember ")
-                           ? ACL_ACCESS_ANY
-                           : ACL_ACCESS_READ;
+        uint8_t need =
+            is_named_in(c, " exists type touch watch object memory strlen hlen llen scard "
+                           "zcard xlen hstrlen hexists sismember ")
+                ? ACL_ACCESS_ANY
+                : ACL_ACCESS_READ;
         return (struct acl_key_access){need, need};
     }
     for (uint32_t i = 2; i < a->count; i++)
@@ -131,10 +132,13 @@ struct acl_key_access acl_required_key_access(const struct command *c, const str
 unsigned acl_required_global_access(const struct command *c)
 {
     if (c->first) return 0;
-    if (is_named_in(c, " snapshot monitor slowlog txn ")) return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
+    if (is_named_in(c, " snapshot monitor slowlog txn "))
+        return ACL_ACCESS_READ | ACL_ACCESS_ALL_DATABASES;
     if (is_named_in(c, " job ")) return 0; /* by its spec: user_may_use */
     if (c->fanout == CMD_FANOUT_FLUSH || c->fanout == CMD_FANOUT_DELETE) return ACL_ACCESS_WRITE;
-    return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM) ? ACL_ACCESS_WRITE | ACL_ACCESS_ALL_DATABASES : 0;
+    return c->flags & CMD_WRITE && !(c->flags & CMD_SYSTEM)
+               ? ACL_ACCESS_WRITE | ACL_ACCESS_ALL_DATABASES
+               : 0;
 }
 
 static uint64_t database_bit(struct bytes text)
@@ -148,7 +152,8 @@ uint64_t acl_required_databases(const struct command *c, const struct cmd_args *
     if (c->kind == CMD_IS_SELECT) return database_bit(a->v[1]);
     uint64_t dbs = c->first || c->fanout || c->flags & CMD_SCANS_KEYSPACE ? 1ull << db : 0;
     if (is_named_in(c, " move ")) dbs |= database_bit(a->v[2]);
-    for (uint32_t i = 4; i < a->count && is_named_in(c, " copy "); i++) dbs |= database_bit(a->v[i]);
+    for (uint32_t i = 4; i < a->count && is_named_in(c, " copy "); i++)
+        dbs |= database_bit(a->v[i]);
     return dbs;
 }
 
@@ -177,7 +182,7 @@ struct bytes acl_redact_argument(const struct command *c, const struct cmd_args 
         loggable = !has_password(a->v[i]);
     } else if (!loggable && is_named_in(c, " config ")) {
         loggable = !bytes_glob(BYTES("*pass"), a->v[i - 1], true) &&
-               !bytes_glob(BYTES("master*"), a->v[i - 1], true);
+                   !bytes_glob(BYTES("master*"), a->v[i - 1], true);
     } else if (!loggable && is_named_in(c, " acl ")) {
         loggable = is_loggable_rule(a->v[i]);
     } else if (!loggable && is_named_in(c, " hello ")) {

@@ -7,8 +7,8 @@
 #include "redis/command/command.h"
 
 #define ACL_CATEGORY_COUNT 23
-const char *acl_category_name(unsigned category); /* "@read" */
-int acl_category_find(struct bytes name);              /* without the @; -1: there is no such */
+const char *acl_category_name(unsigned category);         /* "@read" */
+int acl_category_find(struct bytes name);                 /* without the @; -1: there is no such */
 uint32_t acl_command_categories(const struct command *c); /* a bit for each that it is in */
 
 enum acl_access {

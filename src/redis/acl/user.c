@@ -55,7 +55,8 @@ static void remove_first_args(const struct grant *g, const char *word)
         uint16_t index = reader_u16(&r);
         bool matches = g->rows[index / 64] >> index % 64 & 1;
         struct bytes first = reader_blob(&r);
-        if (matches && (!word || bytes_equal(first, bytes_str(word)))) remove_consumed(firsts, at, &r);
+        if (matches && (!word || bytes_equal(first, bytes_str(word))))
+            remove_consumed(firsts, at, &r);
     }
 }
 
@@ -174,7 +175,8 @@ static const char *apply_keys(struct selector *s, struct bytes rule)
         s->all_keys_access |= granted;
     else if (s->all_keys_access == ACL_ACCESS_READ_WRITE)
         return "It has all keys already; begin with 'resetkeys'";
-    if (s->all_keys_access == ACL_ACCESS_READ_WRITE) buf_clear(&s->keys), granted = ACL_ACCESS_READ_WRITE;
+    if (s->all_keys_access == ACL_ACCESS_READ_WRITE)
+        buf_clear(&s->keys), granted = ACL_ACCESS_READ_WRITE;
     return add_pattern(&s->keys, granted, pattern), NULL;
 }
 
@@ -293,8 +295,10 @@ static const char *const audits[] = {"audit=none", "audit=reads", "audit=writes"
 static const char *apply_user_rule(struct user *u, struct bytes rule)
 {
     if (strchr("#!", rule.data[0])) return apply_hash(u, rule.data[0] == '#', skip_bytes(rule, 1));
-    if (bytes_starts_with(rule, "maxclients=")) return apply_limit(&u->clients_max, skip_bytes(rule, 11));
-    if (bytes_starts_with(rule, "maxbytes=")) return apply_limit(&u->bytes_max, skip_bytes(rule, 9));
+    if (bytes_starts_with(rule, "maxclients="))
+        return apply_limit(&u->clients_max, skip_bytes(rule, 11));
+    if (bytes_starts_with(rule, "maxbytes="))
+        return apply_limit(&u->bytes_max, skip_bytes(rule, 9));
     if (bytes_starts_with(rule, "maxops=")) return apply_limit(&u->ops_max, skip_bytes(rule, 7));
     for (uint8_t i = 0; i <= ACL_ACCESS_READ_WRITE; i++)
         if (is(audits[i])) return u->audit = i, NULL;
@@ -345,8 +349,9 @@ bool user_apply(struct user *u, struct bytes rules, struct buf *error)
     }
     if (within) return buf_printf(error, "Unmatched parenthesis in acl selector"), false;
     const struct selector *s = u->selector;
-    u->unrestricted = s->from_all && !s->rules.size && s->all_keys_access == ACL_ACCESS_READ_WRITE && s->all_channels &&
-                  !~s->databases;
+    u->unrestricted = s->from_all && !s->rules.size &&
+                      s->all_keys_access == ACL_ACCESS_READ_WRITE && s->all_channels &&
+                      !~s->databases;
     return true;
 }
 

@@ -1,14 +1,14 @@
 /* A user and its rights, in the rules of Redis 7's ACL; databases as Valkey has them
- * (docs/how-to/secure.md). Passwords are never seen here, only their SHA-256. user.c reads and writes
- * rules, check.c judges by them. */
+ * (docs/how-to/secure.md). Passwords are never seen here, only their SHA-256. user.c reads and
+ * writes rules, check.c judges by them. */
 #ifndef SYNOD_REDIS_ACL_USER_H
 #define SYNOD_REDIS_ACL_USER_H
 
 #include "redis/acl/required.h"
 
-#define USER_NAME_MAX 128
-#define USER_HASH_SIZE     64          /* hex digits */
-#define USER_TEXT_MAX (32u << 10) /* of one's rules */
+#define USER_NAME_MAX     128
+#define USER_HASH_SIZE    64          /* hex digits */
+#define USER_TEXT_MAX     (32u << 10) /* of one's rules */
 #define USER_COMMANDS_MAX 1024        /* rows of the command table, at most */
 
 #define USER_PREFIX 0x80 /* nothing in a pattern is special but a * at its end */
@@ -16,11 +16,11 @@
 /* A command is allowed if one selector allows all that it needs. */
 struct selector {
     uint64_t commands[USER_COMMANDS_MAX / 64]; /* by command_index */
-    bool from_all;                         /* they came about from all, or from none, */
-    struct buf rules;                      /* ... by these: blobs */
-    struct buf first_args;                     /* also: command_index:2 · with this argument, blob */
-    struct buf keys, channels;             /* enum need, USER_PREFIX:1 · pattern blob; and more */
-    uint8_t all_keys_access;                        /* enum need: what is met for every key */
+    bool from_all;                             /* they came about from all, or from none, */
+    struct buf rules;                          /* ... by these: blobs */
+    struct buf first_args;     /* also: command_index:2 · with this argument, blob */
+    struct buf keys, channels; /* enum need, USER_PREFIX:1 · pattern blob; and more */
+    uint8_t all_keys_access;   /* enum need: what is met for every key */
     bool all_channels;
     bool needs_version_2; /* nodes below level 2 cannot read them */
     uint64_t databases;
@@ -41,14 +41,14 @@ struct user {
     char name[USER_NAME_MAX + 1];
     bool on, nopass;
     bool unrestricted; /* nothing need be asked */
-    uint8_t audit; /* enum need: the commands on keys that are recorded */
+    uint8_t audit;     /* enum need: the commands on keys that are recorded */
     uint32_t clients_max, ops_max, bytes_max; /* at each node; a second; in flight. 0: any */
     struct buf hashes;
     struct selector *selector; /* the first is its own, the others stood in parentheses */
     uint32_t selectors;
     struct user_cache_entry *cache; /* [USER_PASSES]; the reactor's */
 
-    uint32_t clients;    /* the node's: connections now, */
+    uint32_t clients;          /* the node's: connections now, */
     uint64_t rate_limit_until; /* ... and when the commands so far are within ops_max */
 };
 
@@ -79,16 +79,17 @@ struct denial {
 };
 
 /* Of a command whose arity fits, asked in database `db`. */
-struct denial user_check_command(const struct user *u, const struct command *c, const struct cmd_args *a,
-                         uint8_t db);
+struct denial user_check_command(const struct user *u, const struct command *c,
+                                 const struct cmd_args *a, uint8_t db);
 /* The quick way to the same for most of what is allowed, once user_note_pass was told of its like.
  */
-static inline struct user_cache_entry *user_cache_slot(const struct user *u, const struct command *c)
+static inline struct user_cache_entry *user_cache_slot(const struct user *u,
+                                                       const struct command *c)
 {
     return &u->cache[((uintptr_t)c * 0x9e3779b97f4a7c15ull >> 32) % USER_CACHE_SIZE];
 }
 static inline bool user_cache_allows(const struct user *u, const struct command *c,
-                               const struct cmd_args *a, uint8_t db)
+                                     const struct cmd_args *a, uint8_t db)
 {
     const struct user_cache_entry *p = user_cache_slot(u, c);
     if (p->command != c || p->db != db || a->v[1].size < p->prefix.size) return false;

@@ -116,7 +116,8 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
     if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
         return FAIL("A line is: user NAME RULE ...");
-    if (!set_user(all, name, BYTES("reset"), error) || !set_user(all, name, line, error)) return false;
+    if (!set_user(all, name, BYTES("reset"), error) || !set_user(all, name, line, error))
+        return false;
     struct user *u = users_find(all, name);
     if (map_get(named, u->id)) return FAIL("Duplicate user '%s'", u->name);
     map_put(named, u->id, u);

@@ -10,11 +10,11 @@
 #include "base/map.h"
 #include "redis/acl/user.h"
 
-#define USERS_MAX       1000
-#define USERS_BYTES_MAX (256u << 10)
-#define USERS_ID_MAX    (UINT32_MAX - 2) /* ids are never reused; the two above are reserved */
-#define USERS_CACHE_SIZE      64
-#define USERS_RESCUE    "synod-rescue" /* a name that none of them has */
+#define USERS_MAX        1000
+#define USERS_BYTES_MAX  (256u << 10)
+#define USERS_ID_MAX     (UINT32_MAX - 2) /* ids are never reused; the two above are reserved */
+#define USERS_CACHE_SIZE 64
+#define USERS_RESCUE     "synod-rescue" /* a name that none of them has */
 
 struct users {
     uint32_t refcount, last_id, count;
@@ -27,7 +27,7 @@ struct users {
     void (*on_denied)(void *ctx, const struct user *u, const struct denial *d, const char *context);
     /* ... or has let a script of one that is audited call something; may be NULL. */
     void (*on_script_call)(void *ctx, const struct user *u, const struct command *c,
-                   const struct cmd_args *a, uint8_t db);
+                           const struct cmd_args *a, uint8_t db);
     void *ctx;
 };
 

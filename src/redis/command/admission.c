@@ -9,7 +9,7 @@
 #define REFUSE(...) (reply_errorf(out, __VA_ARGS__), false)
 
 static bool check_acl(const struct admission *g, const struct command *c, const struct cmd_args *a,
-                       struct reply *out)
+                      struct reply *out)
 {
     struct denial d = user_check_command(g->user, c, a, g->db);
     const struct users *all = g->user->owner;
@@ -20,9 +20,9 @@ static bool check_acl(const struct admission *g, const struct command *c, const 
     if (!d.kind) return true;
     if (all->on_denied)
         all->on_denied(all->ctx, g->user, &d,
-                    g->source == ADMISSION_SCRIPT   ? "lua"
-                    : g->source == ADMISSION_CLIENT ? "toplevel"
-                                            : "multi");
+                       g->source == ADMISSION_SCRIPT   ? "lua"
+                       : g->source == ADMISSION_CLIENT ? "toplevel"
+                                                       : "multi");
     denial_explain(g->user, &d, &text);
     reply_errorf(out, "NOPERM %.*s", (int)text.size, text.data);
     buf_deinit(&text);
@@ -36,13 +36,14 @@ static bool uses_lua(const struct command *c)
 }
 
 /* What holds whichever way it comes. */
-static bool check_common(const struct admission *g, const struct command *c, const struct cmd_args *a,
-                    struct reply *out)
+static bool check_common(const struct admission *g, const struct command *c,
+                         const struct cmd_args *a, struct reply *out)
 {
     if (!c || (c->flags & CMD_INTERNAL && g->source != ADMISSION_PEER))
         return command_unknown(a, out), false;
     if (!command_check_arity(c, a, out)) return false;
-    if (g->unauthenticated && !(c->flags & CMD_NOAUTH)) return REFUSE("NOAUTH Authentication required.");
+    if (g->unauthenticated && !(c->flags & CMD_NOAUTH))
+        return REFUSE("NOAUTH Authentication required.");
     if (g->scripting_disabled && uses_lua(c)) return REFUSE(SCRIPT_DISABLED);
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_NEEDS_CLUSTER | CMD_ADMIN)))
         return REFUSE(TEXT_NOT_JOINED);
@@ -79,11 +80,12 @@ static bool may_scan_keyspace(const struct admission *g, const struct command *c
     return scan_txn_accepts(c) && g->cluster_version >= TXN_WIDE_CLUSTER_VERSION;
 }
 
-static bool check_source(const struct admission *g, const struct command *c, const struct command *inner,
-                   struct reply *out)
+static bool check_source(const struct admission *g, const struct command *c,
+                         const struct command *inner, struct reply *out)
 {
     switch (g->source) {
-    case ADMISSION_MULTI: return inner->kind == CMD_IS_EXEC || may_scan_keyspace(g, c) || may_queue(c, out);
+    case ADMISSION_MULTI:
+        return inner->kind == CMD_IS_EXEC || may_scan_keyspace(g, c) || may_queue(c, out);
     case ADMISSION_BEGIN:
         if (c->flags & CMD_NOBEGIN && inner->kind != CMD_IS_COMMIT)
             return REFUSE("ERR %s is not allowed between BEGIN and COMMIT", c->name);
@@ -99,8 +101,8 @@ static bool check_source(const struct admission *g, const struct command *c, con
 }
 
 /* In the words that Redis has for scripts. */
-static bool check_script_call(const struct admission *g, const struct command *c, const struct cmd_args *a,
-                     struct reply *out)
+static bool check_script_call(const struct admission *g, const struct command *c,
+                              const struct cmd_args *a, struct reply *out)
 {
     if (!c || c->flags & CMD_INTERNAL)
         return REFUSE("ERR Unknown Redis command called from script");
@@ -138,7 +140,7 @@ static bool may_have_token(const struct admission *g, struct bytes token, const 
 }
 
 bool admission_check(const struct admission *g, const struct command *c, const struct cmd_args *a,
-                 struct reply *out)
+                     struct reply *out)
 {
     struct cmd_args rest;
     if (g->source == ADMISSION_SCRIPT && !check_script_call(g, c, a, out)) return false;

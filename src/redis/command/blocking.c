@@ -50,7 +50,8 @@ static void visit_key(void *ctx, struct bytes key)
     v->each(v->ctx, &(struct blocking_item){.key = key, .kind = v->kind});
 }
 
-void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each, void *ctx)
+void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each,
+                    void *ctx)
 {
     /* A source and a destination: for the source. */
     struct visit v = {each, ctx, (uint8_t)c->blocks_on, c->last == 2 ? 1 : UINT32_MAX};
@@ -63,14 +64,14 @@ void blocking_items(const struct command *c, const struct cmd_args *a, blocking_
     for (uint32_t i = 0; i < s.streams; i++) {
         uint32_t at = s.first + s.streams + i;
         each(ctx, &(struct blocking_item){.key = a->v[s.first + i],
-                                       .kind = v.kind,
-                                       .arg = v.kind == 'g' ? s.group : a->v[at],
-                                       .arg_index = at});
+                                          .kind = v.kind,
+                                          .arg = v.kind == 'g' ? s.group : a->v[at],
+                                          .arg_index = at});
     }
 }
 
 bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
-                  struct bytes *v, struct cmd_args *out)
+                     struct bytes *v, struct cmd_args *out)
 {
     uint32_t n = 0, rest = a->count - 1;
     int64_t keys;
@@ -182,7 +183,7 @@ void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *o
     reply_ok(out);
 }
 
-#define INTERNAL_ROW(name, arity, first, last, step, fn, summary, syntax, ...)                            \
+#define INTERNAL_ROW(name, arity, first, last, step, fn, summary, syntax, ...)                     \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, first, last, step,       \
             CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(log N) for every key", summary,        \
@@ -191,8 +192,8 @@ void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *o
 
 const struct command await_commands[] = {
     INTERNAL_ROW("await", -6, 3, -3, 3, blocking_cmd_await, "Is there something for who waits?",
-          "waited key kind what [key kind what ...]"),
-    INTERNAL_ROW("pass", -3, 2, -1, 1, blocking_cmd_pass, "Let the next one who waits have it", "key [key ...]",
-          .kind = CMD_IS_PASS),
+                 "waited key kind what [key kind what ...]"),
+    INTERNAL_ROW("pass", -3, 2, -1, 1, blocking_cmd_pass, "Let the next one who waits have it",
+                 "key [key ...]", .kind = CMD_IS_PASS),
 };
 const size_t await_command_count = sizeof await_commands / sizeof *await_commands;

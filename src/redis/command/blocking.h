@@ -30,12 +30,13 @@ struct blocking_item {
 };
 /* Visits what it waits for. */
 typedef void blocking_each(void *ctx, const struct blocking_item *item);
-void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each, void *ctx);
+void blocking_items(const struct command *c, const struct cmd_args *a, blocking_each *each,
+                    void *ctx);
 
 /* The same command for but this key of those that it may take something of: its arguments in `v`,
  * which has room for as many as a has. False: it is not for lists or sorted sets alone. */
 bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
-                  struct bytes *v, struct cmd_args *out);
+                     struct bytes *v, struct cmd_args *out);
 
 /* What stands where in XREAD and XREADGROUP (stream_read.c). False: their arguments do not fit. */
 struct stream_read_shape {
@@ -56,7 +57,8 @@ void blocking_cmd_pass(struct view *v, const struct cmd_args *a, struct reply *o
  * that this one saw, so it need not wait until that is chosen. */
 static inline bool blocking_is_wakeup(const struct command *c, struct bytes reply)
 {
-    return c->fn == blocking_cmd_await && reply.size > 1 && reply.data[0] == '$' && reply.data[1] != '-';
+    return c->fn == blocking_cmd_await && reply.size > 1 && reply.data[0] == '$' &&
+           reply.data[1] != '-';
 }
 static inline bool blocking_is_internal(const struct command *c)
 {

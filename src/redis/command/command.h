@@ -1,4 +1,5 @@
-/* The command table: data from which dispatch, COMMAND, HELP and docs/reference/commands.md are made.
+/* The command table: data from which dispatch, COMMAND, HELP and docs/reference/commands.md are
+ * made.
  *
  * A data command is a pure function over a view (shard/view.h): check arguments, look up, check,
  * act, reply. Every check comes before the first write, so that an error leaves no trace. After any
@@ -25,7 +26,8 @@ enum cmd_flag {
     CMD_DENYOOM = 1 << 4, /* refused when the disk is nearly full (deletes are not) */
     CMD_LOADING = 1 << 5, /* answered also while starting */
     CMD_NOSCRIPT = 1 << 6,
-    CMD_LOCAL = 1 << 7,      /* answered by the node that got it (node/frontend/server_commands.c): fn is NULL */
+    CMD_LOCAL =
+        1 << 7, /* answered by the node that got it (node/frontend/server_commands.c): fn is NULL */
     CMD_NUMKEYS = 1 << 8,    /* the number of keys stands at argument `first`, the keys follow, each
                                 `step` behind the other; one more, if `last` is not 0, stands there */
     CMD_INTERNAL = 1 << 9,   /* sent by nodes to each other only; hidden from COMMAND */
@@ -34,22 +36,26 @@ enum cmd_flag {
     CMD_GROUP = 1 << 12,     /* for the group that it is sent to, whatever its slots are */
     CMD_SCRIPT = 1 << 13,    /* runs a script: CMD_NUMKEYS, but there may be none, and it may come
                                 to others */
-    CMD_SCANS_KEYSPACE = 1 << 14,      /* reads keys that it does not name: KEYS, SCAN, DBSIZE ... */
-    CMD_STORES = 1 << 15,    /* an argument becomes a key's string, as it is */
-    CMD_UNDECLARED_KEYS = 1 << 16,     /* may come to keys that it does not name (view_touch), as scripts */
-    CMD_SECRET = 1 << 17,    /* passwords may be among its arguments: SLOWLOG leaves them out */
-    CMD_UNQUEUED = 1 << 18,  /* done at once, between MULTI and EXEC too */
-    CMD_NOMULTI = 1 << 19,   /* a local one whose reply comes later, or changes how replies look */
-    CMD_NOBEGIN = 1 << 20,   /* a local one that has no place between BEGIN and COMMIT */
-    CMD_NEEDS_CLUSTER = 1 << 21,    /* a local one that asks groups: not before the node has a cluster */
+    CMD_SCANS_KEYSPACE = 1 << 14, /* reads keys that it does not name: KEYS, SCAN, DBSIZE ... */
+    CMD_STORES = 1 << 15,         /* an argument becomes a key's string, as it is */
+    CMD_UNDECLARED_KEYS =
+        1 << 16,            /* may come to keys that it does not name (view_touch), as scripts */
+    CMD_SECRET = 1 << 17,   /* passwords may be among its arguments: SLOWLOG leaves them out */
+    CMD_UNQUEUED = 1 << 18, /* done at once, between MULTI and EXEC too */
+    CMD_NOMULTI = 1 << 19,  /* a local one whose reply comes later, or changes how replies look */
+    CMD_NOBEGIN = 1 << 20,  /* a local one that has no place between BEGIN and COMMIT */
+    CMD_NEEDS_CLUSTER =
+        1 << 21,             /* a local one that asks groups: not before the node has a cluster */
     CMD_NOPAUSE = 1 << 22,   /* CLIENT PAUSE does not hold it back */
     CMD_LIBRARY = 1 << 23,   /* about libraries of functions */
     CMD_NOAUTH = 1 << 24,    /* for who has not given the password yet */
-    CMD_SCRIPT_OK = 1 << 25,  /* a local one that scripts may call all the same */
-    CMD_PUBLISH = 1 << 26,   /* has no keys, and leaves a notice in any view (redis/command/message.h) */
+    CMD_SCRIPT_OK = 1 << 25, /* a local one that scripts may call all the same */
+    CMD_PUBLISH =
+        1 << 26, /* has no keys, and leaves a notice in any view (redis/command/message.h) */
     CMD_SUBSCRIBED_OK = 1 << 27, /* for a connection of RESP2 that has subscribed, too */
-    CMD_PAUSED = 1 << 28,    /* only reads, but writes in Redis: CLIENT PAUSE WRITE holds it back */
-    CMD_LARGE_REPLY = 1 << 29,     /* local or system, and its reply is large: the memory budget holds */
+    CMD_PAUSED = 1 << 28, /* only reads, but writes in Redis: CLIENT PAUSE WRITE holds it back */
+    CMD_LARGE_REPLY =
+        1 << 29,         /* local or system, and its reply is large: the memory budget holds */
     CMD_FENCE = 1 << 30, /* a local one that begins once all before it of its client is answered */
 };
 
@@ -104,7 +110,7 @@ enum cmd_fanout {
 
 /* Visits the keys of a request; false: its arguments do not fit. */
 typedef bool command_key_finder(const struct cmd_args *a, void (*each)(void *ctx, struct bytes key),
-                            void *ctx);
+                                void *ctx);
 
 struct command {
     const char *name;   /* lower case */
@@ -119,13 +125,15 @@ struct command {
     const char *complexity;
     const char *summary;
     const char *syntax; /* arguments in the notation of Redis's documentation, for HELP and docs */
-    command_key_finder *keys; /* finds the keys where positions cannot say it (`first` is not 0 then) */
+    command_key_finder
+        *keys; /* finds the keys where positions cannot say it (`first` is not 0 then) */
     /* Where there is nothing for it yet it answers nil, and its client waits for more: for a list
-     * 'l', a sorted set 'z', a stream 's', what is new to a consumer group 'g' (redis/command/blocking.h). */
+     * 'l', a sorted set 'z', a stream 's', what is new to a consumer group 'g'
+     * (redis/command/blocking.h). */
     char blocks_on;
     int8_t timeout; /* the argument that says for how many seconds, or from the end; 0: BLOCK ms */
     uint8_t kind;   /* enum cmd_kind */
-    uint8_t cluster_version;  /* of the cluster, from which on all nodes know it (ring/ring.h) */
+    uint8_t cluster_version; /* of the cluster, from which on all nodes know it (ring/ring.h) */
 };
 
 /* All rows, one array a type (redis/command/tables.h). */

@@ -1,5 +1,5 @@
-/* FUNCTION: libraries, which are rows of group 0 (redis/command/script.h). Every check comes before the
- * first write. */
+/* FUNCTION: libraries, which are rows of group 0 (redis/command/script.h). Every check comes before
+ * the first write. */
 #include "base/assert.h"
 #include "redis/command/script.h"
 #include "redis/command/tables.h"
@@ -44,8 +44,9 @@ static struct bytes row_name(struct bytes key)
 
 enum policy { APPEND, REPLACE, FLUSH };
 
-#define FUNCTIONS_TOTAL_MAX 100000u /* in all libraries; every node sorts them after each change   \
-                                     */
+#define FUNCTIONS_TOTAL_MAX                                                                        \
+    100000u /* in all libraries; every node sorts them after each change                           \
+             */
 
 #define ERR_ARITY "ERR unknown subcommand or wrong number of arguments for '%s'. Try FUNCTION HELP."
 
@@ -208,7 +209,7 @@ static bool add_library(void *ctx, struct bytes code)
         buf_append_bytes(&a->error, BYTES("ERR scripts are not run here"));
     else
         ok = shebang_parse_library(code, &head, &a->error) && name_is_free(a, head.name) &&
-               a->v->scripts->describe(a->v->scripts, a->v, code, &functions, &a->error);
+             a->v->scripts->describe(a->v->scripts, a->v, code, &functions, &a->error);
     a->missed = a->v->missed;
     if (ok) {
         buf_blob(&row, code);
@@ -332,7 +333,8 @@ static void flush(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct script_counts counts;
     if (a->count > 3) return reply_errorf(out, ERR_ARITY, "flush");
-    if (!script_check_flush_args(a, out, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")) return;
+    if (!script_check_flush_args(a, out, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option"))
+        return;
     if (!script_counts_get(v, &counts) || !script_rows_delete(v, 'f')) return;
     counts.libraries = 0;
     counts.version++;

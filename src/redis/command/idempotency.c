@@ -10,7 +10,7 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-#define ERR_BAD   "ERR not a request as nodes send them to each other"
+#define ERR_BAD          "ERR not a request as nodes send them to each other"
 #define ERR_TOKEN_REUSED "ERR this token was used for another request; nothing was done"
 #define ERR_RESP                                                                                   \
     "ERR the request with this token was done, and answered in another version of RESP: HELLO %u " \
@@ -41,7 +41,7 @@ static const struct command *request_of(const struct cmd_args *a, struct cmd_arg
 }
 
 const struct command *idempotency_unwrap(const struct command *c, const struct cmd_args *a,
-                                   struct cmd_args *request)
+                                         struct cmd_args *request)
 {
     *request = *a;
     if (c->fn != idempotency_run) return c;
@@ -96,7 +96,7 @@ static uint64_t fingerprint(const struct command *c, const struct cmd_args *requ
 
 /* ---- what is kept ---- */
 
-#define WITH_OWNER  0x80 /* in a row's version byte: the owner follows */
+#define WITH_OWNER            0x80 /* in a row's version byte: the owner follows */
 #define OWNER_CLUSTER_VERSION 3    /* the cluster level from which rows have one */
 
 /* The user and database of a request. Users with all rights count as one, because their requests
@@ -168,12 +168,13 @@ static void completion_put(struct view *v, struct bytes row, const struct comple
  * hash has no key, so a client can construct a request for any fingerprint. */
 static bool completion_matches(const struct completion *k, const struct view *v, uint64_t hash)
 {
-    bool other_owner = k->has_owner && k->owner != owner_of(v) && !MUTANT(MUTANT_IDEMPOTENCY_ANY_USER);
+    bool other_owner =
+        k->has_owner && k->owner != owner_of(v) && !MUTANT(MUTANT_IDEMPOTENCY_ANY_USER);
     return !other_owner && k->fingerprint == hash;
 }
 
 static void completion_reply(const struct completion *k, const struct view *v, uint64_t hash,
-                        struct reply *out)
+                             struct reply *out)
 {
     if (!completion_matches(k, v, hash))
         reply_error(out, ERR_TOKEN_REUSED);
@@ -186,8 +187,8 @@ static void completion_reply(const struct completion *k, const struct view *v, u
 /* ---- evaluating ---- */
 
 static void run_and_store(struct view *v, struct bytes row, const struct command *c,
-                         const struct cmd_args *request, uint64_t hash, bool watch_failed,
-                         struct reply *out)
+                          const struct cmd_args *request, uint64_t hash, bool watch_failed,
+                          struct reply *out)
 {
     size_t before = out->out->size;
     if (watch_failed)
@@ -200,11 +201,12 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
         v->refused = VIEW_STORED_REPLY_TOO_LARGE;
     else
         completion_put(v, row,
-                 &(struct completion){(uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS), hash,
-                                .version = out->version, .reply = reply});
+                       &(struct completion){(uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS), hash,
+                                            .version = out->version, .reply = reply});
 }
 
-static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out, bool watch_failed)
+static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out,
+                           bool watch_failed)
 {
     struct cmd_args request;
     struct buf row = {0};
@@ -257,7 +259,8 @@ enum view_result idempotency_commit(struct view *v, struct bytes row, struct rep
     if (found == VIEW_ABSENT && !MUTANT(MUTANT_IDEMPOTENCY_NOT_STORED)) {
         struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
         uint64_t expire_ms = (uint64_t)(v->now_ms + IDEMPOTENCY_TTL_MS);
-        completion_put(v, row, &(struct completion){expire_ms, hash, .version = out->version, .reply = reply});
+        completion_put(
+            v, row, &(struct completion){expire_ms, hash, .version = out->version, .reply = reply});
     }
     return found;
 }

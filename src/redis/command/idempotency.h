@@ -7,11 +7,12 @@
  *   SYNOD ONCE token request...   request: a command that writes, with its arguments; or SYNOD EXEC
  *                                 and what follows it (redis/command/multi.h)
  *
- * The row (shard/key_layout.h, 'o'; docs/internals/formats.md) holds an expiry, a fingerprint, the RESP version, the
- * owner (user and database) and the reply. Only the owner gets the reply. The fingerprint is of
- * the request's arguments, so that a token that is used again for another request is noticed; of a
- * transaction it is that of its commands, without what is watched and what the node itself answers.
- * A row goes like a key whose expiry has come, after ONCE_KEEP_MS; FLUSHALL forgets all.
+ * The row (shard/key_layout.h, 'o'; docs/internals/formats.md) holds an expiry, a fingerprint, the
+ * RESP version, the owner (user and database) and the reply. Only the owner gets the reply. The
+ * fingerprint is of the request's arguments, so that a token that is used again for another request
+ * is noticed; of a transaction it is that of its commands, without what is watched and what the
+ * node itself answers. A row goes like a key whose expiry has come, after ONCE_KEEP_MS; FLUSHALL
+ * forgets all.
  *
  * Kept is every answer that came of evaluating the request, its errors and nil too: a copy of the
  * request that is still on its way somewhere may not do later what the client was told was not done
@@ -22,13 +23,14 @@
 #include "redis/command/command.h"
 
 #define IDEMPOTENCY_TOKEN_MAX 64
-#define IDEMPOTENCY_REPLY_MAX (64u << 10) /* a request whose answer is larger is refused, and not done */
-#define IDEMPOTENCY_TTL_MS   (24 * 3600 * 1000)
+#define IDEMPOTENCY_REPLY_MAX                                                                      \
+    (64u << 10) /* a request whose answer is larger is refused, and not done */
+#define IDEMPOTENCY_TTL_MS (24 * 3600 * 1000)
 
 /* The request behind a token, its arguments being slices of a; any other command is its own. So is
  * one whose arguments nobody sends: it answers an error. */
 const struct command *idempotency_unwrap(const struct command *c, const struct cmd_args *a,
-                                   struct cmd_args *request);
+                                         struct cmd_args *request);
 /* May the command stand behind a token? (EXEC's is multi_exec.) */
 bool idempotency_accepts(const struct command *c);
 /* The key of the token's row, which is also what a transaction locks. False: there is no token. */

@@ -13,7 +13,7 @@ enum topic_kind { TOPIC_CHANNEL, TOPIC_SHARD, TOPIC_PATTERN, TOPIC_KINDS };
 
 /* A notice of this kind is for no subscriber: a script has read the key that is its channel
  * (node/frontend/tracking.c). None is added to NOTICE_READS_MAX bytes. */
-#define MESSAGE_KEY_READ      TOPIC_KINDS
+#define MESSAGE_KEY_READ        TOPIC_KINDS
 #define MESSAGE_READS_BYTES_MAX (1u << 20)
 #define MESSAGES_BYTES_MAX      (16u << 20) /* bytes, of one command or transaction */
 

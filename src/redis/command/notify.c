@@ -95,7 +95,8 @@ static bool is_command(const struct notification *t, const char *name)
 static void emit_key(const struct notification *t, unsigned changes, struct bytes key)
 {
     struct view *v = t->v;
-    if (changes & EVENT_ABSENT && t->c->flags & CMD_READONLY) notify_publish(v, 'm', "keymiss", key);
+    if (changes & EVENT_ABSENT && t->c->flags & CMD_READONLY)
+        notify_publish(v, 'm', "keymiss", key);
     if (changes & EVENT_NEW) notify_publish(v, 'n', "new", key);
     if (is_command(t, "restore") && changes & EVENT_WROTE) changes = EVENT_WROTE;
     if (changes & EVENT_CONSUMER) notify_publish(v, 't', "xgroup-createconsumer", key);
@@ -132,7 +133,8 @@ static struct pair pair_of(const struct notification *t)
 {
     struct pair p = {.db = t->v->db};
     for (struct reader r = reader_of(buf_bytes(&t->v->event_facts)); reader_remaining(&r);) {
-        uint8_t changes = reader_u8(&r) & (EVENT_WROTE | EVENT_NEW | EVENT_DELETED), db = reader_u8(&r);
+        uint8_t changes = reader_u8(&r) & (EVENT_WROTE | EVENT_NEW | EVENT_DELETED),
+                db = reader_u8(&r);
         if (bytes_equal(reader_blob(&r), t->a->v[1]) && db == t->v->db)
             p.from |= changes;
         else

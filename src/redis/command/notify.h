@@ -1,7 +1,7 @@
 /* Keyspace notifications, as Redis's documentation of `notify-keyspace-events` has them. Objects
  * note what becomes of keys while a command runs; afterwards that is told, in the command's name,
- * as notices (redis/command/message.h). So commands know next to nothing of it, and a new one has its event
- * by itself. */
+ * as notices (redis/command/message.h). So commands know next to nothing of it, and a new one has
+ * its event by itself. */
 #ifndef SYNOD_REDIS_COMMAND_NOTIFY_H
 #define SYNOD_REDIS_COMMAND_NOTIFY_H
 

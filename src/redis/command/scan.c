@@ -187,7 +187,7 @@ struct scan {
     struct reply items;
     size_t count;
     uint64_t visited, cursor; /* place: of the last key visited */
-    uint64_t next;           /* place of the first key not visited */
+    uint64_t next;            /* place of the first key not visited */
 };
 
 /* Keys of one place (one hash) are never divided between two calls: a cursor cannot point between
@@ -299,7 +299,8 @@ static bool count_one(void *ctx, uint64_t cursor, const struct object *o)
 bool scan_reads_all(const struct view *v)
 {
     const struct user *u = v->user;
-    return !u || (u->selector->all_keys_access & ACL_ACCESS_READ && u->selector->databases >> v->db & 1);
+    return !u ||
+           (u->selector->all_keys_access & ACL_ACCESS_READ && u->selector->databases >> v->db & 1);
 }
 
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -359,7 +360,8 @@ void scan_cmd_expiry_sample(struct view *v, const struct cmd_args *a, struct rep
     struct expiry_sample s = {v->now_ms};
     uint16_t slot;
     if (!parse_slot(a->v[2], &slot, out) || !slot_is_here(v, slot, out)) return;
-    if (scan_slots(v, scan_slot_cursor(slot), v->slot_hi, expiry_sample_one, &s) && s.seen < EXPIRY_SAMPLE_KEYS)
+    if (scan_slots(v, scan_slot_cursor(slot), v->slot_hi, expiry_sample_one, &s) &&
+        s.seen < EXPIRY_SAMPLE_KEYS)
         (void)scan_slots(v, scan_slot_cursor(v->slot_lo), slot, expiry_sample_one, &s);
     reply_array(out, 4);
     reply_i64(out, view_keys(v)), reply_i64(out, s.seen), reply_i64(out, s.expiring);

@@ -112,7 +112,8 @@ static void add_own_writes(struct found *f, uint64_t from)
     const struct user *user = v->user;
     uint64_t work_max = v->work_max;
     v->source.range = no_rows, v->user = NULL, v->work_max = v->work + WORK_MAX;
-    (void)scan_slots(v, from, (uint16_t)(((f->next - 1) >> SCAN_HASH_BITS) + 1), add_if_matching, f);
+    (void)scan_slots(v, from, (uint16_t)(((f->next - 1) >> SCAN_HASH_BITS) + 1), add_if_matching,
+                     f);
     v->source = source, v->user = user, v->work_max = work_max;
 }
 
@@ -271,7 +272,8 @@ static void flush(struct found *f, bool all, struct reply *out)
     reply_ok(out);
 }
 
-void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a, struct reply *out)
+void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a,
+                  struct reply *out)
 {
     struct found f = {v, .options = {.pattern = BYTES("*"), .has_pattern = true}};
     uint8_t db = v->db;

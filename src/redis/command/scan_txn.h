@@ -5,9 +5,9 @@
  * when a LOCK asks for it, and keeps all that would write there waiting until the transaction ends
  * (LOCK_GROUP), so no key comes or goes unseen.
  *
- *   key:   slot:2 KEYS_PAGE db:1 place:8 [pattern (blob)] from this place on (redis/command/scan.h); no
- * pattern: the group's count alone value: next place:8, keys looked at:8, mixed:1, and of each that
- * matches: key (blob), type:1, expire_ms:8, objid:8 */
+ *   key:   slot:2 KEYS_PAGE db:1 place:8 [pattern (blob)] from this place on
+ * (redis/command/scan.h); no pattern: the group's count alone value: next place:8, keys looked
+ * at:8, mixed:1, and of each that matches: key (blob), type:1, expire_ms:8, objid:8 */
 #ifndef SYNOD_REDIS_COMMAND_SCAN_TXN_H
 #define SYNOD_REDIS_COMMAND_SCAN_TXN_H
 
@@ -21,7 +21,8 @@ static inline bool scan_txn_accepts(const struct command *c)
 {
     return c->fanout && c->fn && !(c->flags & CMD_INTERNAL);
 }
-void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a, struct reply *out);
+void scan_txn_run(const struct command *c, struct view *v, const struct cmd_args *a,
+                  struct reply *out);
 /* How any command of a script, or of MULTI, is run. */
 static inline void command_run_inner(const struct command *c, struct view *v,
                                      const struct cmd_args *a, struct reply *out)

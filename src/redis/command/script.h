@@ -51,7 +51,7 @@ struct script_runner {
                 struct reply *out);
     bool (*compile)(struct script_runner *r, struct bytes code, struct buf *error);
     bool (*describe)(struct script_runner *r, struct view *v, struct bytes code,
-                      struct buf *functions, struct buf *error);
+                     struct buf *functions, struct buf *error);
 };
 
 /* The first line "#!engine option=value ...", and what follows it from its line feed on. */
@@ -70,7 +70,7 @@ bool script_is_contained_in(const struct command *c, const struct cmd_args *a);
 /* The same, or publishes: it has something to do although it names no key. */
 bool script_needs_no_keys(const struct command *c, const struct cmd_args *a);
 bool script_scans_keyspace(const struct command *c,
-                  const struct cmd_args *a); /* a command of its MULTI does */
+                           const struct cmd_args *a); /* a command of its MULTI does */
 /* Is it EVAL, FCALL, ...: where numkeys stands at argument 2? */
 static inline bool command_is_script(const struct command *c)
 {

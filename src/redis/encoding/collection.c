@@ -61,7 +61,8 @@ static void write_heads(struct collection *c)
     }
     (void)buf_reserve(&heads, c->heads.size + HEADS_SPARE);
     buf_varint(&heads, c->rows.last_id);
-    for (unsigned i = 0; i < collection_maps(c->o.type); i++) counted_map_encode(&c->map[i], &heads);
+    for (unsigned i = 0; i < collection_maps(c->o.type); i++)
+        counted_map_encode(&c->map[i], &heads);
     c->o.string = buf_bytes(&heads);
     if (!bytes_equal(c->o.string, buf_bytes(&c->heads)))
         object_put_collection(c->rows.view, &c->original, &c->o);
@@ -71,7 +72,8 @@ static void write_heads(struct collection *c)
 /* Nodes below ELEMENTS_LONG_ID_LEVEL would misread a long run id. */
 static bool ids_are_writable(const struct counted_map_rows *rows)
 {
-    return rows->last_id <= COUNTED_MAP_SHORT_ID_MAX || rows->view->cluster_version >= COUNTED_MAP_LONG_ID_VERSION ||
+    return rows->last_id <= COUNTED_MAP_SHORT_ID_MAX ||
+           rows->view->cluster_version >= COUNTED_MAP_LONG_ID_VERSION ||
            MUTANT(MUTANT_RUN_ID_UNGATED);
 }
 

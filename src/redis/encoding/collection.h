@@ -1,7 +1,7 @@
-/* A key whose elements lie in counted ordered maps (redis/encoding/counted_map.h): lists, sets, sorted sets,
- * streams, and hashes that are not small (redis/encoding/fields.h). Its meta record (redis/encoding/object.h) has, in
- * o->string: id of the newest run (LEB128), then the heads of its maps, one or more as the type has
- * them.
+/* A key whose elements lie in counted ordered maps (redis/encoding/counted_map.h): lists, sets,
+ * sorted sets, streams, and hashes that are not small (redis/encoding/fields.h). Its meta record
+ * (redis/encoding/object.h) has, in o->string: id of the newest run (LEB128), then the heads of its
+ * maps, one or more as the type has them.
  *
  * A command looks the key up, reads and changes its maps, and ends: then what changed is written,
  * once. What it reads is borrowed until the view is written to, by this collection or another. */
@@ -15,8 +15,8 @@
 
 struct collection {
     struct object o, original; /* was: as object_get gave it */
-    bool replaces;        /* whatever else was there */
-    struct buf heads;     /* o.string, to keep: others may write before this one does */
+    bool replaces;             /* whatever else was there */
+    struct buf heads;          /* o.string, to keep: others may write before this one does */
     struct counted_map_rows rows;
     struct counted_map map[COLLECTION_MAPS]; /* a key that is not there has empty ones */
 };

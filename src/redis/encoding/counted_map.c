@@ -6,10 +6,10 @@
 
 #include <stdlib.h>
 
-#define ROOT      0    /* in place of an id */
-#define CHANGE_NS 1250 /* roughly what a change takes; */
-#define APPEND_NS 200  /* ... at the end, one after another */
-#define RUN_SPARE 64   /* a run that is copied is about to grow by an entry, most often */
+#define ROOT         0    /* in place of an id */
+#define CHANGE_NS    1250 /* roughly what a change takes; */
+#define APPEND_NS    200  /* ... at the end, one after another */
+#define RUN_SPARE    64   /* a run that is copied is about to grow by an entry, most often */
 #define CHILDREN_MIN 4    /* an inner run is not cut into shorter ones, however long the keys are */
 
 /* ---- entries ---- */
@@ -84,8 +84,8 @@ bool counted_map_row_id(struct bytes key, uint64_t *id)
     if ((!is_short && key.size != ROW_KEY_MAX) || key.data[2] != KEYS_SUB) return false;
     *id = be64_get(key.data + key.size - 8);
     if (is_short) *id &= COUNTED_MAP_SHORT_ID_MAX;
-    return is_short ||
-           (*id > COUNTED_MAP_SHORT_ID_MAX && be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
+    return is_short || (*id > COUNTED_MAP_SHORT_ID_MAX &&
+                        be64_get(key.data + KEYS_SUB_HEAD) >> 32 == UINT32_MAX);
 }
 
 static void prefetch_all_rows(const struct counted_map_rows *r)
@@ -159,8 +159,8 @@ static void cursor_set_run(struct counted_map_cursor *p, unsigned l, uint64_t id
 }
 
 /* Makes room for `size` bytes in level l's run, in place of `drop` at `at`; returns where. */
-static uint8_t *resize_range(struct counted_map *e, struct counted_map_cursor *p, unsigned l, size_t at,
-                          size_t drop, size_t size)
+static uint8_t *resize_range(struct counted_map *e, struct counted_map_cursor *p, unsigned l,
+                             size_t at, size_t drop, size_t size)
 {
     struct buf *b = p->level[l].copy;
     if (!b) {
@@ -311,7 +311,8 @@ static inline int compare(struct bytes key, const struct search_key *s)
 
 /* In an inner run: to the run that has the entry of this rank (or the last one), or where the key
  * belongs. */
-static void choose_child(struct counted_map_cursor *p, unsigned l, const struct search_key *key, uint64_t rank)
+static void choose_child(struct counted_map_cursor *p, unsigned l, const struct search_key *key,
+                         uint64_t rank)
 {
     struct bytes run = p->level[l].run;
     struct entry x = entry_read(run, 0);
@@ -447,7 +448,8 @@ static bool is_full(const struct counted_map *e, const struct counted_map_cursor
 {
     struct bytes run = p->level[l].run;
     if (l < e->depth)
-        return run.size > COUNTED_MAP_INNER_BYTES && entries_in(run, 2 * CHILDREN_MIN) == 2 * CHILDREN_MIN;
+        return run.size > COUNTED_MAP_INNER_BYTES &&
+               entries_in(run, 2 * CHILDREN_MIN) == 2 * CHILDREN_MIN;
     return run.size > COUNTED_MAP_LEAF_BYTES && (l == 0 || entries_in(run, 2) == 2);
 }
 
@@ -510,7 +512,8 @@ static struct bytes separator_key(struct bytes left, struct bytes right)
 }
 
 /* Cuts the run at level l > 0, and what remains of it, until none is too long. */
-static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsigned l, enum insert_side end)
+static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsigned l,
+                      enum insert_side end)
 {
     if (!is_full(e, p, l)) return;
     bool inner = l < e->depth;
@@ -542,7 +545,8 @@ static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsig
     split_run(e, p, l, end);
 }
 
-static void split_overfull(struct counted_map *e, struct counted_map_cursor *p, enum insert_side end)
+static void split_overfull(struct counted_map *e, struct counted_map_cursor *p,
+                           enum insert_side end)
 {
     for (unsigned l = e->depth; is_full(e, p, l); l--) {
         if (l == 0) {
@@ -572,7 +576,7 @@ static bool may_insert(struct counted_map *e, struct bytes key, struct bytes val
 }
 
 bool counted_map_insert(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
-                     struct bytes value)
+                        struct bytes value)
 {
     if (!may_insert(e, key, value, CHANGE_NS)) return false;
     insert(e, p, key, value);
@@ -580,7 +584,7 @@ bool counted_map_insert(struct counted_map *e, struct counted_map_cursor *p, str
 }
 
 bool counted_map_append(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
-                     struct bytes value)
+                        struct bytes value)
 {
     uint64_t last = e->rows->last_id;
     if (!may_insert(e, key, value, APPEND_NS)) return false;
@@ -606,7 +610,8 @@ static void remove_entry(struct counted_map *e, struct counted_map_cursor *p, un
 
 /* Makes one run of that at level l and a neighbour of it, if both are short; *joined tells. p's
  * place is then that of the one. False: the view missed. */
-static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor *p, unsigned l, bool *merged)
+static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor *p, unsigned l,
+                               bool *merged)
 {
     struct bytes above = p->level[l - 1].run, run;
     size_t at = p->level[l - 1].at, end = entry_read(above, at).end;
@@ -629,7 +634,8 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
     run = whole[1];
     if (l < e->depth) { /* the first key of a run was never asked for, and may be wrong */
         struct entry first = entry_read(run, 0);
-        child_ref_put(&one, MUTANT(MUTANT_RUN_KEY) ? first.key : right.key, child_ref_read(first.value));
+        child_ref_put(&one, MUTANT(MUTANT_RUN_KEY) ? first.key : right.key,
+                      child_ref_read(first.value));
         run = bytes_of(run.data + first.end, run.size - first.end);
     }
     buf_append_bytes(&one, run);
@@ -657,7 +663,8 @@ static bool collapse_root(struct counted_map *e)
         if (only.end < e->root.size) return true;
         uint64_t id = child_ref_read(only.value).id;
         if (!run_load(e, id, &run, &copy)) return false;
-        if (run.size > (e->depth > 1 ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES)) return true;
+        if (run.size > (e->depth > 1 ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES))
+            return true;
         struct buf root = buf_copy(run);
         run_drop(e, id);
         buf_deinit(&e->copy);
@@ -686,7 +693,8 @@ static bool rebalance(struct counted_map *e, struct counted_map_cursor *p)
 {
     bool at_end = p->rank == 0 || p->rank == e->count, merged = true;
     for (unsigned l = e->depth; l > 0 && merged; l--) {
-        size_t size = p->level[l].run.size, max = l < e->depth ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES;
+        size_t size = p->level[l].run.size,
+               max = l < e->depth ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES;
         if (size == 0) {
             run_drop(e, p->level[l].id);
             remove_entry(e, p, l - 1);
@@ -701,8 +709,8 @@ static bool rebalance(struct counted_map *e, struct counted_map_cursor *p)
 
 /* Empties the run that begins at rank `from`, if it has no more than `count` entries; it need not
  * be read. Returns how many those were. */
-static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_cursor *p, uint64_t from,
-                            uint64_t count)
+static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_cursor *p,
+                                  uint64_t from, uint64_t count)
 {
     if (count < 2 || e->depth == 0) return 0;
     cursor_at_root(e, p);
@@ -721,7 +729,7 @@ static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_curs
 
 /* Takes up to `count` entries out of the run that has the one of rank `from`. */
 static uint64_t remove_from_leaf(struct counted_map *e, struct counted_map_cursor *p, uint64_t from,
-                           uint64_t count)
+                                 uint64_t count)
 {
     uint64_t n = 0;
     if (!counted_map_at(e, from, p)) return 0;
@@ -766,13 +774,15 @@ static bool key_is_valid(struct bytes key, struct bytes last, bool first, const 
 }
 
 /* One run and all below it; false: missed, or a rule is broken. */
-static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l, const struct bounds *in,
-                         uint64_t count, uint64_t *runs)
+static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l,
+                         const struct bounds *in, uint64_t count, uint64_t *runs)
 {
     struct bytes last = {0};
     uint64_t counted = 0;
-    size_t max = l < e->depth ? COUNTED_MAP_INNER_BYTES + 64 : COUNTED_MAP_LEAF_BYTES; /* 64: counts that grew */
-    if (run.size > max && entries_in(run, 2 * CHILDREN_MIN) >= (l < e->depth ? 2 * CHILDREN_MIN : 2))
+    size_t max = l < e->depth ? COUNTED_MAP_INNER_BYTES + 64
+                              : COUNTED_MAP_LEAF_BYTES; /* 64: counts that grew */
+    if (run.size > max &&
+        entries_in(run, 2 * CHILDREN_MIN) >= (l < e->depth ? 2 * CHILDREN_MIN : 2))
         return false;
     for (size_t at = 0; at < run.size;) {
         struct entry x = entry_read(run, at);

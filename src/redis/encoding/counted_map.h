@@ -21,16 +21,17 @@
 #include "base/map.h"
 #include "shard/view.h"
 
-#define COUNTED_MAP_LEAF_BYTES   512u /* bytes of entries */
+#define COUNTED_MAP_LEAF_BYTES  512u /* bytes of entries */
 #define COUNTED_MAP_INNER_BYTES 256u /* ... of runs */
-#define COUNTED_MAP_DEPTH_MAX 24   /* levels of runs; each inner one has at least two entries below */
+#define COUNTED_MAP_DEPTH_MAX   24 /* levels of runs; each inner one has at least two entries below \
+                                    */
 
 /* Run ids above ELEMENTS_SHORT_ID_MAX may be written from this cluster level on. */
 #define COUNTED_MAP_LONG_ID_VERSION 3
-#define COUNTED_MAP_SHORT_ID_MAX  UINT32_MAX
+#define COUNTED_MAP_SHORT_ID_MAX    UINT32_MAX
 
-/* Clears `out` and writes the engine key of a run: 's' objid (shard/key_layout.h), then id:4, or for a
- * long id 0xffffffff id:8. Keys sort in the order of their ids. */
+/* Clears `out` and writes the engine key of a run: 's' objid (shard/key_layout.h), then id:4, or
+ * for a long id 0xffffffff id:8. Keys sort in the order of their ids. */
 void counted_map_row_key(struct buf *out, uint16_t slot, uint64_t objid, uint64_t id);
 /* The inverse, for the id. Returns false if `key` does not have the shape of a run's key. */
 bool counted_map_row_id(struct bytes key, uint64_t *id);
@@ -40,8 +41,8 @@ struct counted_map_rows {
     struct view *view;
     uint16_t slot;
     uint64_t objid;     /* 0: it has no rows yet; elements_write gives it one */
-    uint64_t last_id;      /* id of the newest run */
-    bool prefetch_all;         /* set by who is about to read most of it: rows are fetched together */
+    uint64_t last_id;   /* id of the newest run */
+    bool prefetch_all;  /* set by who is about to read most of it: rows are fetched together */
     struct map changed; /* id -> struct buf; empty: the run is gone */
     size_t memory;      /* bytes declared to the view (elements_allocates) */
 };
@@ -90,10 +91,10 @@ bool counted_map_prev(struct counted_map *e, struct counted_map_cursor *p);
 /* At p: what elements_find (not found) said, or, in a sequence, elements_at (the end included).
  * False: the view missed. */
 bool counted_map_insert(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
-                     struct bytes value);
+                        struct bytes value);
 /* At the end, which p is: elements_at(e, e->count, p). It is so again after, for the next one. */
 bool counted_map_append(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
-                     struct bytes value);
+                        struct bytes value);
 /* The value of the entry at p. */
 bool counted_map_replace(struct counted_map *e, struct counted_map_cursor *p, struct bytes value);
 /* `count` entries from rank `from` on, which are there. */

@@ -128,7 +128,8 @@ static void maps_of(struct view *v, const struct object *o, struct maps *m)
     struct reader r = reader_of(o->string);
     m->rows = (struct counted_map_rows){.view = v, .slot = o->slot, .objid = o->objid};
     (void)reader_varint(&r);
-    bool valid = counted_map_decode(&m->fields, &m->rows, &r) && counted_map_decode(&m->due, &m->rows, &r);
+    bool valid =
+        counted_map_decode(&m->fields, &m->rows, &r) && counted_map_decode(&m->due, &m->rows, &r);
     ASSERT(valid); /* the engine checks its checksums */
 }
 
@@ -300,7 +301,8 @@ bool fields_at(struct view *v, const struct object *o, uint64_t rank, fields_vis
     struct bytes value;
     if (o->type == OBJECT_NONE || !o->maps) return false;
     maps_of(v, o, &m);
-    if (is_expired(v, earliest_expiry(&m.due)) || !counted_map_at(&m.fields, rank, &p)) return false;
+    if (is_expired(v, earliest_expiry(&m.due)) || !counted_map_at(&m.fields, rank, &p))
+        return false;
     (void)value_split(p.value, &value);
     (void)each(ctx, collection_member(p.key), value);
     return true;
@@ -551,9 +553,9 @@ void fields_write(struct view *v, struct bytes blobs, const struct object *from,
 
 /* ---- expiring ---- */
 
-#define SWEEP_ON_ACCESS       64         /* fields at once, by whoever meets them; */
-#define SWEEP_ROW   256        /* ... when their row is due */
-#define SWEEP_BYTES (1u << 20) /* of names and values at once, in both cases */
+#define SWEEP_ON_ACCESS 64         /* fields at once, by whoever meets them; */
+#define SWEEP_ROW       256        /* ... when their row is due */
+#define SWEEP_BYTES     (1u << 20) /* of names and values at once, in both cases */
 
 /* Returns true if it deleted fields and more are due. */
 static bool sweep(struct view *v, struct bytes key, int max)

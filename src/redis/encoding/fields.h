@@ -1,16 +1,17 @@
 /* The fields of a hash, however they are stored.
  *
- * A small hash is *packed*: its fields lie in its meta record (redis/encoding/object.h), o->string, as blobs
- * name, value, ..., in the order of their names. Once they would take more than FIELDS_PACKED_MAX
- * bytes, or one of them expires, they lie in counted maps (redis/encoding/collection.h):
+ * A small hash is *packed*: its fields lie in its meta record (redis/encoding/object.h), o->string,
+ * as blobs name, value, ..., in the order of their names. Once they would take more than
+ * FIELDS_PACKED_MAX bytes, or one of them expires, they lie in counted maps
+ * (redis/encoding/collection.h):
  *
  *   0   hash64(name, 0):8 big-endian, name -> when it expires, ms since 1970 (LEB128; 0: never),
  *       then the value's bytes
  *   1   of those that expire: ms:8 big-endian, and the field's key in map 0 -> nothing
  *
  * In versions before, the fields of a larger hash were rows, 's' objid name -> value
- * (shard/key_layout.h). Such a hash stays so, and is read and changed as it is, until a field of it is to
- * expire.
+ * (shard/key_layout.h). Such a hash stays so, and is read and changed as it is, until a field of it
+ * is to expire.
  *
  * A field whose time is over is there for nobody. Whoever meets one deletes some of them, so that
  * no later leader with a slower clock shows them again; a row (KEYS_FIELDS) has the rest deleted.

@@ -50,13 +50,14 @@ static double middle_of(uint32_t cell, double max)
 
 uint64_t geohash_encode(struct geohash_point p, double latitude_max)
 {
-    return interleave(cell_of(p.latitude, latitude_max), cell_of(p.longitude, GEOHASH_LONGITUDE_MAX));
+    return interleave(cell_of(p.latitude, latitude_max),
+                      cell_of(p.longitude, GEOHASH_LONGITUDE_MAX));
 }
 
 struct geohash_point geohash_decode(uint64_t score)
 {
     return (struct geohash_point){middle_of(deinterleave(score >> 1), GEOHASH_LONGITUDE_MAX),
-                                middle_of(deinterleave(score), GEOHASH_LATITUDE_MAX)};
+                                  middle_of(deinterleave(score), GEOHASH_LATITUDE_MAX)};
 }
 
 /* ---- distances ---- */
@@ -116,7 +117,8 @@ static void add_range(struct geohash_range *ranges, unsigned *count, struct geoh
 }
 
 /* The finest cells of which three in each direction are enough. */
-unsigned geohash_cover(const struct geohash_shape *s, struct geohash_range ranges[GEOHASH_RANGES_MAX])
+unsigned geohash_cover(const struct geohash_shape *s,
+                       struct geohash_range ranges[GEOHASH_RANGES_MAX])
 {
     struct bounding_box in = bounding_box_of(s);
     unsigned count = 0, kept = 0, shift = 0;
@@ -137,7 +139,8 @@ unsigned geohash_cover(const struct geohash_shape *s, struct geohash_range range
     for (int64_t y = south; y <= north; y++)
         for (int64_t x = west; x <= east; x++) {
             uint64_t cell = interleave((uint32_t)y, (uint32_t)(x & (columns - 1)));
-            add_range(ranges, &count, (struct geohash_range){cell << 2 * shift, (cell + 1) << 2 * shift});
+            add_range(ranges, &count,
+                      (struct geohash_range){cell << 2 * shift, (cell + 1) << 2 * shift});
         }
     ASSERT(count && count <= GEOHASH_RANGES_MAX);
     for (unsigned i = 1; i < count; i++) {

@@ -30,7 +30,8 @@ struct geohash_shape {
     double radius, width, height; /* metres */
 };
 /* Is it in the shape? Then how far from its center. */
-bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point p, double *distance);
+bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point p,
+                            double *distance);
 
 /* Ranges [from, to) of scores that together have all places of the shape, and more; rising, apart.
  */
@@ -38,6 +39,7 @@ bool geohash_shape_contains(const struct geohash_shape *s, struct geohash_point 
 struct geohash_range {
     uint64_t from, to;
 };
-unsigned geohash_cover(const struct geohash_shape *s, struct geohash_range ranges[GEOHASH_RANGES_MAX]);
+unsigned geohash_cover(const struct geohash_shape *s,
+                       struct geohash_range ranges[GEOHASH_RANGES_MAX]);
 
 #endif

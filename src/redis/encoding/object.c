@@ -284,8 +284,8 @@ void object_put_collection(struct view *v, const struct object *original, struct
         object_delete(v, &bare);
         return;
     }
-    bool same = original->type == o->type && original->objid == o->objid && original->count == o->count &&
-                original->expire_ms == o->expire_ms;
+    bool same = original->type == o->type && original->objid == o->objid &&
+                original->count == o->count && original->expire_ms == o->expire_ms;
     if (same && o->objid && !o->maps) return; /* only elements changed */
     put_meta(v, o); /* first: what is packed may be borrowed until the next write */
     if (original->objid != o->objid) trash_elements(v, original);

@@ -3,15 +3,16 @@
  * Meta value: type:1, flags:1 (bit 0: has expiry, bit 1: packed, bit 2: a long string, bit 3: a
  * hash in maps),
  * [expire_ms:8 little-endian if it has], then for a string its bytes, for a hash, and for a long
- * string (redis/encoding/string_value.h), objid:8, count:8 (little-endian), or if it is packed the count (LEB128)
- * and its fields (redis/encoding/fields.h); for a hash in maps and the other types objid:8, unless it is
- * packed, the count (LEB128), and what redis/encoding/collection.h says. A key whose expiry has come is
- * treated as absent by everybody, and the first to meet it deletes it in the same effects (so that
- * no later leader with a slower clock shows it again); readers too: a read that meets an expired
- * key has effects. As in Redis, a key lives through the millisecond that its expiry names.
+ * string (redis/encoding/string_value.h), objid:8, count:8 (little-endian), or if it is packed the
+ * count (LEB128) and its fields (redis/encoding/fields.h); for a hash in maps and the other types
+ * objid:8, unless it is packed, the count (LEB128), and what redis/encoding/collection.h says. A
+ * key whose expiry has come is treated as absent by everybody, and the first to meet it deletes it
+ * in the same effects (so that no later leader with a slower clock shows it again); readers too: a
+ * read that meets an expired key has effects. As in Redis, a key lives through the millisecond that
+ * its expiry names.
  *
- * An expiry has an index record beside the meta record (shard/key_layout.h, 'x'), written and deleted
- * with it here and nowhere else. So is the count of live keys (view_count). */
+ * An expiry has an index record beside the meta record (shard/key_layout.h, 'x'), written and
+ * deleted with it here and nowhere else. So is the count of live keys (view_count). */
 #ifndef SYNOD_REDIS_ENCODING_OBJECT_H
 #define SYNOD_REDIS_ENCODING_OBJECT_H
 

@@ -246,7 +246,8 @@ void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, 
     struct counted_map *e = &s->c.map[0];
     struct counted_map_cursor p;
     reply_array(out, span.count);
-    bool more = span.count && counted_map_at(e, reverse ? span.rank + span.count - 1 : span.rank, &p);
+    bool more =
+        span.count && counted_map_at(e, reverse ? span.rank + span.count - 1 : span.rank, &p);
     for (uint64_t n = span.count; more;
          more = reverse ? counted_map_prev(e, &p) : counted_map_next(e, &p)) {
         stream_reply_entry(&p, out);
@@ -256,7 +257,14 @@ void stream_reply_span(struct stream *s, struct stream_span span, bool reverse, 
 
 /* ---- the map of groups ---- */
 
-enum kind { CONSUMER = 'c', GROUP = 'g', TOKEN = 'i', NUMBER = 'n', TOKEN_BY_ID = 'o', PENDING = 'p' };
+enum kind {
+    CONSUMER = 'c',
+    GROUP = 'g',
+    TOKEN = 'i',
+    NUMBER = 'n',
+    TOKEN_BY_ID = 'o',
+    PENDING = 'p'
+};
 
 /* So that they are in order. */
 static void put_number(struct buf *out, uint64_t n)

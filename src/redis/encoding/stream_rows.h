@@ -51,14 +51,14 @@ void stream_reply_id(struct stream_id id, struct reply *out);
 
 struct stream {
     struct collection c;
-    bool exists;              /* set it, and the stream will be */
-    struct stream_id last;   /* the greatest id ever */
+    bool exists;                  /* set it, and the stream will be */
+    struct stream_id last;        /* the greatest id ever */
     struct stream_id max_deleted; /* the greatest that was deleted by its name */
-    uint64_t added;          /* entries ever */
-    uint64_t last_number;        /* of groups and consumers, so far */
-    uint64_t idmp_duration_s;         /* for how long a producer's token counts */
-    uint64_t idmp_max_size;      /* and how many of its last ones */
-    struct buf key, value;   /* what is being looked up, or put, in map 2 */
+    uint64_t added;               /* entries ever */
+    uint64_t last_number;         /* of groups and consumers, so far */
+    uint64_t idmp_duration_s;     /* for how long a producer's token counts */
+    uint64_t idmp_max_size;       /* and how many of its last ones */
+    struct buf key, value;        /* what is being looked up, or put, in map 2 */
 };
 
 /* As collection_get and collection_end. */
@@ -94,7 +94,7 @@ struct stream_group {
     struct bytes name;
     uint64_t number;
     struct stream_id last; /* delivered to a consumer */
-    int64_t entries_read;          /* entries ever up to that one; -1: nobody knows */
+    int64_t entries_read;  /* entries ever up to that one; -1: nobody knows */
 };
 struct stream_span stream_groups(struct stream *s);
 bool stream_group_at(struct stream *s, uint64_t rank, struct stream_group *g);

@@ -66,7 +66,8 @@ static bool read_chunk(void *ctx, struct bytes key, struct bytes value)
     return true;
 }
 
-bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size, struct buf *out)
+bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size,
+                       struct buf *out)
 {
     ASSERT(from <= string_value_size(o) && size <= string_value_size(o) - from);
     if (size == 0) return true;
@@ -90,7 +91,8 @@ bool string_value_read(struct view *v, const struct object *o, size_t from, size
     return true;
 }
 
-bool string_value_get(struct view *v, const struct object *o, struct buf *scratch, struct bytes *out)
+bool string_value_get(struct view *v, const struct object *o, struct buf *scratch,
+                      struct bytes *out)
 {
     *out = o->string;
     if (!o->objid) return true;
@@ -121,7 +123,7 @@ bool string_value_digest(struct view *v, const struct object *o, uint64_t *diges
 }
 
 void string_value_reply(struct view *v, const struct object *o, size_t from, size_t size,
-                   struct reply *out)
+                        struct reply *out)
 {
     if (!o->objid) {
         reply_bulk(out, bytes_of(o->string.data + from, size));
@@ -153,14 +155,16 @@ static struct object long_string(struct view *v, const struct object *original, 
     return long_string_as(original, same ? original->objid : view_new_objid(v), size, expire_ms);
 }
 
-void string_value_put(struct view *v, const struct object *original, struct bytes bytes, int64_t expire_ms)
+void string_value_put(struct view *v, const struct object *original, struct bytes bytes,
+                      int64_t expire_ms)
 {
     if (bytes.size <= STRING_VALUE_CHUNK) {
         object_put_string(v, original, bytes, expire_ms);
         return;
     }
     struct staged_string *staged = v->staged_value;
-    if (staged && !staged->used && staged->bytes.data == bytes.data && staged->slot == original->slot) {
+    if (staged && !staged->used && staged->bytes.data == bytes.data &&
+        staged->slot == original->slot) {
         struct object o = long_string_as(original, staged->objid, bytes.size, expire_ms);
         staged->used = true;
         object_put_collection(v, original, &o);
@@ -171,7 +175,8 @@ void string_value_put(struct view *v, const struct object *original, struct byte
     view_reserve_effects(v, bytes.size + count * 64);
     for (size_t i = 0; i < count; i++) {
         size_t at = i * STRING_VALUE_CHUNK, left = bytes.size - at;
-        chunk_put(v, &o, i, bytes_of(bytes.data + at, left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK));
+        chunk_put(v, &o, i,
+                  bytes_of(bytes.data + at, left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK));
     }
     struct buf key = {0};
     for (size_t i = count; o.objid == original->objid && i < chunk_count(original->count); i++) {
@@ -185,7 +190,7 @@ void string_value_put(struct view *v, const struct object *original, struct byte
 /* What is there of piece i and is not written over from `offset` to `end`. Of a short string that
  * is its own bytes, until the first write. False: missed. */
 static bool chunk_remainder(struct view *v, const struct object *original, size_t i, size_t offset,
-                       size_t end, struct bytes *left)
+                            size_t end, struct bytes *left)
 {
     size_t at = i * STRING_VALUE_CHUNK, old_size = string_value_size(original);
     bool covered = offset <= at && (end >= at + STRING_VALUE_CHUNK || end >= old_size);
@@ -210,8 +215,8 @@ static struct bytes overlay(struct bytes old, size_t at, size_t offset, struct b
 }
 
 /* Of a string that was written in one piece although it is long, before there were any. */
-static void rewrite_legacy_string(struct view *v, const struct object *original, size_t offset, struct bytes bytes,
-                        size_t size)
+static void rewrite_legacy_string(struct view *v, const struct object *original, size_t offset,
+                                  struct bytes bytes, size_t size)
 {
     struct buf whole = {0};
     uint8_t *p = buf_reserve(&whole, size);
@@ -222,10 +227,12 @@ static void rewrite_legacy_string(struct view *v, const struct object *original,
     buf_deinit(&whole);
 }
 
-bool string_value_write(struct view *v, const struct object *original, size_t offset, struct bytes bytes)
+bool string_value_write(struct view *v, const struct object *original, size_t offset,
+                        struct bytes bytes)
 {
     uint8_t scratch[STRING_VALUE_CHUNK];
-    size_t end = offset + bytes.size, old_size = string_value_size(original), size = end > old_size ? end : old_size;
+    size_t end = offset + bytes.size, old_size = string_value_size(original),
+           size = end > old_size ? end : old_size;
     struct bytes left;
     ASSERT(original->type == OBJECT_STRING || original->type == OBJECT_NONE);
     if (size <= STRING_VALUE_CHUNK) {
@@ -270,7 +277,8 @@ void staged_string_write(struct view *v, struct staged_string *a, size_t max)
     while (a->written < a->bytes.size && a->written < end) {
         size_t left = a->bytes.size - a->written,
                size = left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK;
-        chunk_put(v, &o, a->written / STRING_VALUE_CHUNK, bytes_of(a->bytes.data + a->written, size));
+        chunk_put(v, &o, a->written / STRING_VALUE_CHUNK,
+                  bytes_of(a->bytes.data + a->written, size));
         a->written += size;
     }
 }

@@ -1,9 +1,10 @@
 /* The bytes of a string, however they are stored.
  *
- * One of at most CONTENT_PIECE bytes lies in its meta record (redis/encoding/object.h), o->string. A longer
- * one lies in *pieces* of as much, each a record of its own, 's' objid, number:4 big-endian
- * (shard/key_layout.h), and o->count is its size; what a piece lacks, or a piece that is not there, is
- * zeros. So to change, or to replace, a long string costs what is written, not what is there. */
+ * One of at most CONTENT_PIECE bytes lies in its meta record (redis/encoding/object.h), o->string.
+ * A longer one lies in *pieces* of as much, each a record of its own, 's' objid, number:4
+ * big-endian (shard/key_layout.h), and o->count is its size; what a piece lacks, or a piece that is
+ * not there, is zeros. So to change, or to replace, a long string costs what is written, not what
+ * is there. */
 #ifndef SYNOD_REDIS_ENCODING_STRING_VALUE_H
 #define SYNOD_REDIS_ENCODING_STRING_VALUE_H
 
@@ -19,22 +20,25 @@ static inline size_t string_value_size(const struct object *o)
 
 /* Appends `size` bytes from `from` on, which it has, to `out`. False: the view missed. */
 bool string_value_read(struct view *v, const struct object *o, size_t from, size_t size,
-                  struct buf *out);
+                       struct buf *out);
 /* All of it, borrowed: from the view as view_get's, or from `room`, which is the caller's. */
-bool string_value_get(struct view *v, const struct object *o, struct buf *scratch, struct bytes *out);
+bool string_value_get(struct view *v, const struct object *o, struct buf *scratch,
+                      struct bytes *out);
 bool string_value_equals(struct view *v, const struct object *o, struct bytes other, bool *equal);
 /* What DIGEST says of it: XXH3, 64 bits. False: the view missed. */
 bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest);
 /* As one bulk string. */
 void string_value_reply(struct view *v, const struct object *o, size_t from, size_t size,
-                   struct reply *out);
+                        struct reply *out);
 
 /* Makes the key a string with these bytes, which are not the view's, whatever it was; expire_ms as
  * in struct object. `was` is what object_get gave. */
-void string_value_put(struct view *v, const struct object *original, struct bytes bytes, int64_t expire_ms);
+void string_value_put(struct view *v, const struct object *original, struct bytes bytes,
+                      int64_t expire_ms);
 /* Writes `bytes`, which are not the view's, at `offset`; what then lies between is zeros, and the
  * expiry stays. `was` is a string or OBJECT_NONE. False: the view missed. */
-bool string_value_write(struct view *v, const struct object *original, size_t offset, struct bytes bytes);
+bool string_value_write(struct view *v, const struct object *original, size_t offset,
+                        struct bytes bytes);
 
 /* ---- ahead ---- */
 

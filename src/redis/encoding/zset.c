@@ -82,7 +82,8 @@ static void key_deinit(struct entry_key *k)
     if (k->buf.data != k->stack) buf_deinit(&k->buf);
 }
 
-static bool find(struct counted_map *e, uint64_t order, struct bytes member, struct counted_map_cursor *p)
+static bool find(struct counted_map *e, uint64_t order, struct bytes member,
+                 struct counted_map_cursor *p)
 {
     struct entry_key k;
     bool found = counted_map_find(e, key_init(&k, order, member), p);
@@ -202,7 +203,8 @@ static bool index_maintain(struct collection *c)
 {
     struct counted_map *all = &c->map[0], *index = &c->map[1];
     if (all->depth && !index->count) return index_build(c);
-    if (!all->depth && all->root.size <= ZSET_UNINDEXED_BYTES) return counted_map_remove(index, 0, index->count);
+    if (!all->depth && all->root.size <= ZSET_UNINDEXED_BYTES)
+        return counted_map_remove(index, 0, index->count);
     return true;
 }
 

@@ -4,8 +4,8 @@
  * write.
  *
  * MAP is what nodes say to each other (CMD_INTERNAL): a node that joins, a leader that reports its
- * group's members, the driver that moves things (node/cluster/placement_driver.c). The others are the
- * operator's. */
+ * group's members, the driver that moves things (node/cluster/placement_driver.c). The others are
+ * the operator's. */
 #include "base/mutant.h"
 #include "redis/acl/users.h"
 #include "redis/command/notify.h"
@@ -77,13 +77,16 @@ static void join_rows(struct map_change *c, struct join_search *j, struct ring_n
         n->state = RING_NODE_JOINING;
         n->since_ms = c->v->now_ms;
     }
-    bool again = j->same_disk.id && j->same_address.state == RING_NODE_DEAD && !strcmp(j->same_disk.peer, n->peer);
+    bool again = j->same_disk.id && j->same_address.state == RING_NODE_DEAD &&
+                 !strcmp(j->same_disk.peer, n->peer);
     if (j->same_disk.id && j->same_address.id &&
         !again) { /* one of the two has moved; the other says where it is now */
         j->same_address.peer[0] = 0;
         map_put_node(c, &j->same_address);
-    } else if (j->same_address.id && j->same_address.state != RING_NODE_DEAD) { /* its disk is lost */
-        j->same_address.drained = j->same_address.state == RING_NODE_DRAINING || j->same_address.drained;
+    } else if (j->same_address.id &&
+               j->same_address.state != RING_NODE_DEAD) { /* its disk is lost */
+        j->same_address.drained =
+            j->same_address.state == RING_NODE_DRAINING || j->same_address.drained;
         j->same_address.state = RING_NODE_DEAD;
         j->same_address.since_ms = c->v->now_ms;
         map_put_node(c, &j->same_address);
@@ -220,7 +223,8 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
     struct ring_group g;
     struct ring_node n;
     int64_t id, node;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g))
+        return;
     if (a->count < 5 || a->count > 4 + PAXOS_MEMBERS_MAX) {
         reply_error(out, ERR_SYNTAX);
         return;
@@ -270,7 +274,8 @@ static void map_events(struct view *v, const struct cmd_args *a, struct reply *o
 {
     struct map_change c;
     if (!map_change_begin(&c, v, out)) return;
-    if (a->count != 4 || !c.settings.cluster_version || !notify_parse_flags(a->v[3], &c.settings.events))
+    if (a->count != 4 || !c.settings.cluster_version ||
+        !notify_parse_flags(a->v[3], &c.settings.events))
         return reply_error(out, ERR_SYNTAX);
     c.settings.epoch++;
     c.changed = true;
@@ -298,11 +303,21 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     static const struct {
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
-    } part[] = {{"boot", map_boot},     {"join", map_join},     {"state", map_state},
-                {"report", map_report}, {"target", map_target}, {"born", map_split_done},
-                {"leader", map_leader}, {"split", cmd_group},   {"merge", map_merge},
-                {"sealed", map_sealed}, {"open", map_open},     {"merged", map_merged},
-                {"level", map_cluster_version},   {"events", map_events}, {"users", map_users}};
+    } part[] = {{"boot", map_boot},
+                {"join", map_join},
+                {"state", map_state},
+                {"report", map_report},
+                {"target", map_target},
+                {"born", map_split_done},
+                {"leader", map_leader},
+                {"split", cmd_group},
+                {"merge", map_merge},
+                {"sealed", map_sealed},
+                {"open", map_open},
+                {"merged", map_merged},
+                {"level", map_cluster_version},
+                {"events", map_events},
+                {"users", map_users}};
     for (size_t i = 0; i < sizeof part / sizeof *part; i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);
@@ -316,11 +331,11 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
 /* What a node's leaving would mean. */
 struct leaving {
     uint16_t node;
-    uint32_t replica_count;      /* groups with a replica on it */
-    uint32_t serving;    /* other nodes that take data */
-    bool witness;        /* another one takes witnesses */
-    uint32_t moving;     /* groups whose members are changing: their last report may be old */
-    uint32_t endangered; /* a group that would be without a majority while it is rebuilt */
+    uint32_t replica_count; /* groups with a replica on it */
+    uint32_t serving;       /* other nodes that take data */
+    bool witness;           /* another one takes witnesses */
+    uint32_t moving;        /* groups whose members are changing: their last report may be old */
+    uint32_t endangered;    /* a group that would be without a majority while it is rebuilt */
     bool danger;
     uint64_t alive; /* bit per node */
 };
@@ -460,7 +475,8 @@ static void cmd_node(struct view *v, const struct cmd_args *a, struct reply *out
     struct map_change c;
     struct ring_node n;
     int64_t id, capacity;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_node(&c, id, &n)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_node(&c, id, &n))
+        return;
     if (arg_is(a, 2, "drain") && a->count == 4) {
         node_drain(&c, &n);
     } else if (arg_is(a, 2, "remove") && a->count == 4) {
@@ -557,7 +573,8 @@ static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *ou
     struct map_change c;
     struct ring_group g;
     int64_t id;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g))
+        return;
     if (arg_is(a, 2, "move") && a->count == 6)
         group_move(&c, &g, a);
     else if (arg_is(a, 2, "split") && a->count <= 5)

@@ -5,7 +5,7 @@
 #include "redis/internal/cluster_map_rows.h"
 
 struct neighbour {
-    uint16_t slot;  /* wanted: the one that begins here, */
+    uint16_t slot;      /* wanted: the one that begins here, */
     uint32_t merged_id; /* or that is to take this one over; 0: by the slot */
     struct ring_group found;
     bool exists;
@@ -48,7 +48,8 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
     struct map_change c;
     struct ring_group g;
     int64_t id;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g)) return;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g))
+        return;
     struct neighbour right = {.slot = g.slot_hi};
     if (!neighbour_find(&c, &right)) return;
     if (g.id == 0) { /* were it short of a quorum, nobody could be told that the other is gone */
@@ -94,10 +95,10 @@ static bool merging_of(struct map_change *c, const struct cmd_args *a, struct ri
 
 /* 0: it is sealed, and stays so; 1: it may open again. At position 0 it is not to be. */
 static void seal_or_cancel(struct map_change *c, struct ring_group *g, struct neighbour *left,
-                             uint64_t position)
+                           uint64_t position)
 {
     bool colocated = left->exists && !left->found.target_count && !g->target_count &&
-                ring_same_nodes(&g->config, &left->found.config);
+                     ring_same_nodes(&g->config, &left->found.config);
     /* A lower one may be an old word, of a merge that was called off. */
     if (colocated && position > g->sealed) {
         g->sealed = position;
@@ -138,8 +139,8 @@ void map_merged(struct view *v, const struct cmd_args *a, struct reply *out)
     struct map_change c;
     struct ring_group g, right;
     int64_t id, merged_id;
-    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !arg_i64(&c, a, 4, &merged_id) ||
-        !map_get_group(&c, id, &g))
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) ||
+        !arg_i64(&c, a, 4, &merged_id) || !map_get_group(&c, id, &g))
         return;
     if (g.merge_id && g.merge_id == merged_id) {
         if (!map_get_group(&c, merged_id, &right)) return;

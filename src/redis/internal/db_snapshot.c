@@ -57,7 +57,8 @@ void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p
 struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i)
 {
     ASSERT(i < s->parts);
-    struct reader r = reader_of(bytes_of(s->part.data + (size_t)i * DB_SNAPSHOT_PART_BYTES, DB_SNAPSHOT_PART_BYTES));
+    struct reader r = reader_of(
+        bytes_of(s->part.data + (size_t)i * DB_SNAPSHOT_PART_BYTES, DB_SNAPSHOT_PART_BYTES));
     struct db_snapshot_meta_part p = {.group = reader_u32(&r)};
     p.slot_lo = reader_u16(&r);
     p.slot_hi = reader_u16(&r);
@@ -99,7 +100,8 @@ bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s)
 
 void db_snapshot_name_put(char name[DB_SNAPSHOT_NAME_BYTES + 1], uint64_t id)
 {
-    for (int i = 0; i < DB_SNAPSHOT_NAME_BYTES; i++) name[i] = "0123456789abcdef"[id >> (60 - 4 * i) & 15];
+    for (int i = 0; i < DB_SNAPSHOT_NAME_BYTES; i++)
+        name[i] = "0123456789abcdef"[id >> (60 - 4 * i) & 15];
     name[DB_SNAPSHOT_NAME_BYTES] = 0;
 }
 
@@ -114,7 +116,8 @@ bool db_snapshot_name_get(struct bytes name, uint64_t *id)
 static const char *const freeze_errors[] = {
     [FREEZE_BUSY] = "TRYAGAIN another cut is being made",
     [FREEZE_COOLING_DOWN] = "TRYAGAIN a group was held for a cut just now, and rests",
-    [FREEZE_SLOTS_CHANGING] = "TRYAGAIN a group is about to be split, merged, or to change its members",
+    [FREEZE_SLOTS_CHANGING] =
+        "TRYAGAIN a group is about to be split, merged, or to change its members",
     [FREEZE_ALREADY_ENDED] = "CUTLOST the cut was given up",
 };
 
@@ -158,7 +161,8 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
     /* G8: like any reader it may not come before these, and it cannot wait: they try again. */
     for (struct lock_owner *o = v->locks ? v->locks->first : NULL, *next; o; o = next) {
         next = o->next;
-        if (o->committing && o->state == LOCK_OPEN && !MUTANT(MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED)) locks_drop(v->locks, o);
+        if (o->committing && o->state == LOCK_OPEN && !MUTANT(MUTANT_DB_SNAPSHOT_IGNORES_VALIDATED))
+            locks_drop(v->locks, o);
     }
     view_db_snapshot(v, id, ttl_ms);
     reply_ok(out);
@@ -202,7 +206,7 @@ static void row_key(struct buf *out, uint64_t id)
 }
 
 struct listing {
-    struct buf rows; /* blobs: those that are not expired */
+    struct buf rows;    /* blobs: those that are not expired */
     struct buf expired; /* cut:8 of the others */
     uint64_t count;
     uint64_t now_ms;
@@ -247,7 +251,8 @@ static void snapshot_put(struct view *v, const struct cmd_args *a, struct reply 
 {
     struct db_snapshot_meta s;
     struct listing l;
-    if (a->count != 4 || !db_snapshot_meta_get(a->v[3], &s) || s.expires_ms > DB_SNAPSHOT_TTL_MAX_MS) {
+    if (a->count != 4 || !db_snapshot_meta_get(a->v[3], &s) ||
+        s.expires_ms > DB_SNAPSHOT_TTL_MAX_MS) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -288,7 +293,8 @@ static void snapshot_orphans(struct view *v, struct reply *out)
         struct reader r = reader_of(buf_bytes(&l.rows));
         struct db_snapshot_meta s;
         while (reader_remaining(&r) && !MUTANT(MUTANT_JOB_ORPHANS))
-            if (db_snapshot_meta_get(reader_blob(&r), &s) && s.job && !job_uses_snapshot(v, s.job, s.id))
+            if (db_snapshot_meta_get(reader_blob(&r), &s) && s.job &&
+                !job_uses_snapshot(v, s.job, s.id))
                 buf_u64(&cuts, s.id);
         if (!v->missed) reply_bulk(out, buf_bytes(&cuts));
     }
@@ -346,7 +352,7 @@ static void snapshot_one(struct view *v, const struct cmd_args *a, bool drop, st
     row_key(&key, id);
     enum view_result found = view_get(v, buf_bytes(&key), &value);
     bool exists = found == VIEW_FOUND && db_snapshot_meta_get(value, &s) &&
-                 (drop || s.expires_ms >= (uint64_t)v->now_ms);
+                  (drop || s.expires_ms >= (uint64_t)v->now_ms);
     if (exists)
         reply_bulk(out, value);
     else if (found != VIEW_MISS)
@@ -373,7 +379,7 @@ static void cmd_snapshot(struct view *v, const struct cmd_args *a, struct reply 
         reply_error(out, ERR_BAD);
 }
 
-#define INTERNAL_ROW(name, arity, flags, fn, summary)                                                       \
+#define INTERNAL_ROW(name, arity, flags, fn, summary)                                              \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | CMD_GROUP | (flags), 0, 0, 0,          \
             CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, ""                       \
@@ -381,11 +387,14 @@ static void cmd_snapshot(struct view *v, const struct cmd_args *a, struct reply 
 
 const struct command cut_commands[] = {
     INTERNAL_ROW("freeze", 3, CMD_READONLY, db_snapshot_cmd_freeze, "Hold replies for a cut"),
-    INTERNAL_ROW("letgo", 4, CMD_WRITE, db_snapshot_cmd_letgo, "A cut is given up, or its snapshot dropped"),
-    INTERNAL_ROW("resume", 4, CMD_READONLY, db_snapshot_cmd_resume, "Let go of what is held, and say that it was"),
+    INTERNAL_ROW("letgo", 4, CMD_WRITE, db_snapshot_cmd_letgo,
+                 "A cut is given up, or its snapshot dropped"),
+    INTERNAL_ROW("resume", 4, CMD_READONLY, db_snapshot_cmd_resume,
+                 "Let go of what is held, and say that it was"),
     INTERNAL_ROW("snap", 5, CMD_WRITE, db_snapshot_cmd_snap, "Keep the state of now"),
-    INTERNAL_ROW("snapshot", -3, CMD_WRITE, cmd_snapshot, "The rows of snapshots: PUT, RENEW, DROP"),
+    INTERNAL_ROW("snapshot", -3, CMD_WRITE, cmd_snapshot,
+                 "The rows of snapshots: PUT, RENEW, DROP"),
     INTERNAL_ROW("snapshot-read", -3, CMD_READONLY, cmd_snapshot,
-        "The rows of snapshots: GET, LIST, LEASES, ORPHANS"),
+                 "The rows of snapshots: GET, LIST, LEASES, ORPHANS"),
 };
 const size_t cut_command_count = sizeof cut_commands / sizeof *cut_commands;

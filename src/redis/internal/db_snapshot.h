@@ -1,6 +1,6 @@
-/* Cuts of the whole database and the snapshots that come of them (docs/internals/snapshots.md), as commands
- * that nodes send each other: what a cut's coordinator asks of a group's leader, and the rows in
- * group 0 that say which snapshots there are.
+/* Cuts of the whole database and the snapshots that come of them (docs/internals/snapshots.md), as
+ * commands that nodes send each other: what a cut's coordinator asks of a group's leader, and the
+ * rows in group 0 that say which snapshots there are.
  *
  * At a group's leader:
  *
@@ -36,16 +36,18 @@
 #include "txn/db_snapshot.h"
 #include "txn/freeze.h"
 
-#define DB_SNAPSHOTS_MAX 32
-#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION   3 /* cluster level that brought RENEW and LEASES */
-#define DB_SNAPSHOT_TTL_MAX_MS    (24 * 3600 * 1000ull)
-#define DB_SNAPSHOT_TXN_BYTES_MAX      (1u << 20) /* bytes of rows in one group: more, and there is no cut now */
+#define DB_SNAPSHOTS_MAX                  32
+#define DB_SNAPSHOT_LEASE_CLUSTER_VERSION 3 /* cluster level that brought RENEW and LEASES */
+#define DB_SNAPSHOT_TTL_MAX_MS            (24 * 3600 * 1000ull)
+#define DB_SNAPSHOT_TXN_BYTES_MAX                                                                  \
+    (1u << 20) /* bytes of rows in one group: more, and there is no cut now */
 
 cmd_fn db_snapshot_cmd_freeze, db_snapshot_cmd_snap, db_snapshot_cmd_resume, db_snapshot_cmd_letgo;
 /* Does it speak of a hold? Its own reply is never held. */
 static inline bool db_snapshot_is_freeze_command(const struct command *c)
 {
-    return c->fn == db_snapshot_cmd_freeze || c->fn == db_snapshot_cmd_snap || c->fn == db_snapshot_cmd_resume || c->fn == db_snapshot_cmd_letgo;
+    return c->fn == db_snapshot_cmd_freeze || c->fn == db_snapshot_cmd_snap ||
+           c->fn == db_snapshot_cmd_resume || c->fn == db_snapshot_cmd_letgo;
 }
 
 /* Appends what the engine's row says of a transaction, for shard_txns_each. */
@@ -58,11 +60,11 @@ struct db_snapshot_meta {
     uint16_t node;
     uint64_t job; /* that made it for itself; 0: none */
     uint32_t parts;
-    struct bytes part; /* CUT_PART bytes each */
-    struct bytes committed_txns;   /* CUT_IN bytes each */
+    struct bytes part;           /* CUT_PART bytes each */
+    struct bytes committed_txns; /* CUT_IN bytes each */
 };
-#define DB_SNAPSHOT_PART_BYTES 16
-#define DB_SNAPSHOT_TXN_ID_BYTES   16
+#define DB_SNAPSHOT_PART_BYTES   16
+#define DB_SNAPSHOT_TXN_ID_BYTES 16
 struct db_snapshot_meta_part {
     uint32_t group;
     uint16_t slot_lo, slot_hi;
@@ -71,7 +73,8 @@ struct db_snapshot_meta_part {
 void db_snapshot_part_put(struct buf *out, const struct db_snapshot_meta_part *p);
 struct db_snapshot_meta_part db_snapshot_part_get(const struct db_snapshot_meta *s, uint32_t i);
 void db_snapshot_meta_put(struct buf *out, const struct db_snapshot_meta *s);
-bool db_snapshot_meta_get(struct bytes in, struct db_snapshot_meta *s); /* false: malformed. Borrows */
+bool db_snapshot_meta_get(struct bytes in,
+                          struct db_snapshot_meta *s); /* false: malformed. Borrows */
 
 /* An id as people see it: 16 hexadecimal digits. */
 #define DB_SNAPSHOT_NAME_BYTES 16
@@ -94,14 +97,19 @@ struct db_snapshot_read_options {
     bool (*filter)(void *ctx, struct bytes key, uint8_t type);
     void *ctx;
 };
-enum db_snapshot_read_result { DB_SNAPSHOT_READ_OK, DB_SNAPSHOT_READ_TOO_LARGE, DB_SNAPSHOT_READ_MISSED };
+enum db_snapshot_read_result {
+    DB_SNAPSHOT_READ_OK,
+    DB_SNAPSHOT_READ_TOO_LARGE,
+    DB_SNAPSHOT_READ_MISSED
+};
 /* Appends records of keys from *place on, up to the end of slot_end - 1: type:1, key blob, and if
  * values are wanted: of a string its bytes as a blob; of a collection the count (LEB128) of items,
  * and each as a blob: of a hash names and values by turns, of a sorted set members and scores (an
  * IEEE double), of a stream ids as text and fields and values as blobs. *place: where to go on;
  * CUT_PLACE_END: nowhere. Keys of one place (redis/command/scan.h) are never divided. */
 enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, uint16_t slot_end,
-                       const struct db_snapshot_read_options *options, struct buf *records);
+                                              const struct db_snapshot_read_options *options,
+                                              struct buf *records);
 #define DB_SNAPSHOT_CURSOR_END UINT64_MAX
 /* Takes one record. value: a string's; else items. False: the end. */
 struct db_snapshot_record {
@@ -113,7 +121,8 @@ struct db_snapshot_record {
 bool db_snapshot_record_next(struct reader *r, bool no_values, struct db_snapshot_record *out);
 
 /* With `dumps` a record is: key blob, when it expires (LEB128, plus one; 0: never), and type and
- * value as one blob (redis/types/dump.h), which is empty if that is too large: then it comes in parts. */
+ * value as one blob (redis/types/dump.h), which is empty if that is too large: then it comes in
+ * parts. */
 struct db_snapshot_dump {
     struct bytes key, dump;
     int64_t expire_ms; /* -1: never */
@@ -121,7 +130,7 @@ struct db_snapshot_dump {
 bool db_snapshot_dump_next(struct reader *r, struct db_snapshot_dump *out);
 /* A part of one key's. Of a key that is not there: nothing. */
 struct dump_part;
-enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key, struct dump_part *part,
-                            struct buf *out);
+enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key,
+                                                   struct dump_part *part, struct buf *out);
 
 #endif

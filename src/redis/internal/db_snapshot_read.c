@@ -173,15 +173,18 @@ static bool read_key(void *ctx, uint64_t cursor, const struct object *o)
     }
     r->visited++;
     r->cursor = cursor;
-    if (o->type != OBJECT_NONE && (!options->filter || options->filter(options->ctx, o->key, o->type)))
+    if (o->type != OBJECT_NONE &&
+        (!options->filter || options->filter(options->ctx, o->key, o->type)))
         put_record(r, o);
     return !r->too_large && !r->view->missed;
 }
 
 enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, uint16_t slot_end,
-                       const struct db_snapshot_read_options *options, struct buf *records)
+                                              const struct db_snapshot_read_options *options,
+                                              struct buf *records)
 {
-    struct reading r = {.view = v, .options = options, .records = records, .next = DB_SNAPSHOT_CURSOR_END};
+    struct reading r = {
+        .view = v, .options = options, .records = records, .next = DB_SNAPSHOT_CURSOR_END};
     bool whole = scan_slots(v, *cursor, slot_end, read_key, &r);
     if (!whole) return DB_SNAPSHOT_READ_MISSED;
     if (r.too_large) return DB_SNAPSHOT_READ_TOO_LARGE;
@@ -189,13 +192,14 @@ enum db_snapshot_read_result db_snapshot_read(struct view *v, uint64_t *cursor, 
     return DB_SNAPSHOT_READ_OK;
 }
 
-enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key, struct dump_part *part,
-                            struct buf *out)
+enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key,
+                                                   struct dump_part *part, struct buf *out)
 {
     struct object o;
     part->next = 0;
     if (object_get(v, key, &o) != OBJECT_OK) return DB_SNAPSHOT_READ_MISSED;
-    return o.type == OBJECT_NONE || dump_put(v, &o, part, out) ? DB_SNAPSHOT_READ_OK : DB_SNAPSHOT_READ_MISSED;
+    return o.type == OBJECT_NONE || dump_put(v, &o, part, out) ? DB_SNAPSHOT_READ_OK
+                                                               : DB_SNAPSHOT_READ_MISSED;
 }
 
 bool db_snapshot_dump_next(struct reader *r, struct db_snapshot_dump *out)

@@ -47,7 +47,8 @@ static void reply_job(struct reply *out, uint64_t job)
 }
 
 /* The name is taken: by the same job, which was asked for twice, or by another one. */
-static void reply_name_taken(struct view *v, uint64_t job, const struct cmd_args *a, struct reply *out)
+static void reply_name_taken(struct view *v, uint64_t job, const struct cmd_args *a,
+                             struct reply *out)
 {
     struct bytes spec;
     if (job_get(v, 'd', job, &spec) == VIEW_MISS) return;
@@ -204,8 +205,8 @@ static bool is_later(const struct job_head *a, const struct job_head *b)
 
 /* The rule at the head of job/job_state.h, and J6: what follows an end says the same end, and that
  * less is left to be dropped. */
-static bool follows(const struct job_head *next, const struct job_head *current, uint64_t base_epoch,
-                    uint64_t base_revision)
+static bool follows(const struct job_head *next, const struct job_head *current,
+                    uint64_t base_epoch, uint64_t base_revision)
 {
     bool base = MUTANT(MUTANT_JOB_BASE_IGNORED) ||
                 (current->epoch == base_epoch && current->revision == base_revision);
@@ -275,7 +276,8 @@ static void cmd_news(struct view *v, const struct cmd_args *a, struct reply *out
     uint64_t job = number_at(a, 3), epoch = number_at(a, 4);
     struct job_progress progress_report;
     bool progress = bytes_equal(a->v[5], BYTES("p")), log = bytes_equal(a->v[5], BYTES("l"));
-    if (!(progress && job_progress_get(a->v[6], &progress_report)) && !(log && a->v[6].size <= JOB_LOG_MAX)) {
+    if (!(progress && job_progress_get(a->v[6], &progress_report)) &&
+        !(log && a->v[6].size <= JOB_LOG_MAX)) {
         reply_error(out, ERR_BAD);
         return;
     }
@@ -316,8 +318,9 @@ static void cmd_clean(struct view *v, const struct cmd_args *a, struct reply *ou
     }
     bool valid = job_spec_decode(row, &spec);
     ASSERT(valid);
-    bool keeps = (head.phase == JOB_DONE && !spec.into && !MUTANT(MUTANT_JOB_CLEANUP_DROPS_RESULT)) ||
-                 MUTANT(MUTANT_JOB_STAGING_STAYS);
+    bool keeps =
+        (head.phase == JOB_DONE && !spec.into && !MUTANT(MUTANT_JOB_CLEANUP_DROPS_RESULT)) ||
+        MUTANT(MUTANT_JOB_STAGING_STAYS);
     if (keeps || job_unstage_all(v, job)) reply_i64(out, 1);
 }
 
@@ -596,11 +599,11 @@ struct subcommand { /* the third word of a command */
 };
 
 static const struct subcommand subcommands[] = {
-    {"new", true, 5, 0, 0, cmd_new},          {"own", true, 4, 3, 4, cmd_own},
-    {"record", true, 9, 3, 8, cmd_record},    {"news", true, 7, 3, 5, cmd_news},
-    {"stage", true, 9, 3, 8, cmd_stage},      {"unstage", true, 7, 3, 7, cmd_unstage},
-    {"clean", true, 5, 3, 5, cmd_clean},      {"cancel", true, 4, 3, 4, cmd_cancel},
-    {"forget", true, 4, 3, 4, cmd_forget}, {"live", false, 3, 0, 0, cmd_live},
+    {"new", true, 5, 0, 0, cmd_new},        {"own", true, 4, 3, 4, cmd_own},
+    {"record", true, 9, 3, 8, cmd_record},  {"news", true, 7, 3, 5, cmd_news},
+    {"stage", true, 9, 3, 8, cmd_stage},    {"unstage", true, 7, 3, 7, cmd_unstage},
+    {"clean", true, 5, 3, 5, cmd_clean},    {"cancel", true, 4, 3, 4, cmd_cancel},
+    {"forget", true, 4, 3, 4, cmd_forget},  {"live", false, 3, 0, 0, cmd_live},
     {"list", false, 3, 0, 0, cmd_list},     {"get", false, 4, 0, 0, cmd_get},
     {"staged", false, 8, 3, 8, cmd_staged},
 };

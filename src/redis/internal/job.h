@@ -1,5 +1,5 @@
-/* Jobs (docs/internals/jobs.md) as rows in group 0, and the commands that nodes send its leader about them.
- * What a record says, and when one follows another: job/job_record.h, job/job_state.h.
+/* Jobs (docs/internals/jobs.md) as rows in group 0, and the commands that nodes send its leader
+ * about them. What a record says, and when one follows another: job/job_record.h, job/job_state.h.
  *
  * Rows (shard/key_layout.h, KEYS_JOB), numbers in keys big-endian, in values little-endian:
  *   'n' name               job:8
@@ -83,7 +83,8 @@ struct job_progress {
     uint64_t spent_ms, records, bytes; /* of what is done and of what runs */
 };
 void job_progress_put(struct buf *out, const struct job_progress *progress);
-bool job_progress_get(struct bytes in, struct job_progress *progress); /* false: malformed, or nothing */
+bool job_progress_get(struct bytes in,
+                      struct job_progress *progress); /* false: malformed, or nothing */
 
 /* For JOB-READ LIST. No record yet: SUBMITTED, zeros. */
 struct job_summary {

@@ -6,7 +6,7 @@
 
 #include <stdlib.h>
 
-#define HEAD_VERSION 1
+#define HEAD_VERSION     1
 #define PROGRESS_VERSION 1
 
 /* ---- as bytes ---- */

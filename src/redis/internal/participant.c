@@ -13,9 +13,9 @@
 #include "shard/key_layout.h"
 #include "shard/remote_rows.h"
 
-#define ERR_BAD      "ERR not what nodes send each other of a transaction"
-#define REPLY_BYTES_MAX   (8u << 20) /* bytes of rows in an answer, before the last one */
-#define RECORD_SPARE 4096       /* effects of a decision, beyond those of what was prepared */
+#define ERR_BAD         "ERR not what nodes send each other of a transaction"
+#define REPLY_BYTES_MAX (8u << 20) /* bytes of rows in an answer, before the last one */
+#define RECORD_SPARE    4096       /* effects of a decision, beyond those of what was prepared */
 
 /* ---- as bytes ---- */
 
@@ -156,8 +156,8 @@ static void read_item(void *ctx, enum lock_mode mode, struct bytes key)
     else
         keys_meta(&meta, slot_of(key), r->v->db, key);
     if (!r->failed)
-        r->failed =
-            !remote_rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out);
+        r->failed = !remote_rows_encode(r->v, buf_bytes(&meta), (struct bytes){0}, false,
+                                        TXN_REPLY_ROWS_BYTES, r->out);
     buf_deinit(&meta);
 }
 
@@ -187,9 +187,10 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     if (scan_txn_is_page(a->v[5]))
         r.failed = !scan_txn_build_page(v, a->v[5], &payload);
     else if (a->v[5].size)
-        r.failed =
-            !remote_rows_encode(v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
-                         TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES : v->effects_max / 2, &payload);
+        r.failed = !remote_rows_encode(
+            v, a->v[5], a->v[6], number_of(a->v[7]) != 0,
+            TXN_REPLY_ROWS_BYTES < v->effects_max / 2 ? TXN_REPLY_ROWS_BYTES : v->effects_max / 2,
+            &payload);
     else
         locks_items(a->v[9], read_item, &r);
     if (!r.failed) reply_bulk(out, buf_bytes(&payload));
@@ -450,7 +451,8 @@ bool txn_row_key(const struct command *c, const struct cmd_args *a, struct buf *
     return idempotency_row_key(c, a, out) || job_row_key(c, a, out);
 }
 
-static bool row_is_locked(const struct lock_table *l, const struct command *c, const struct cmd_args *a)
+static bool row_is_locked(const struct lock_table *l, const struct command *c,
+                          const struct cmd_args *a)
 {
     struct buf row = {0};
     bool blocked = txn_row_key(c, a, &row) && locks_conflict(l, buf_bytes(&row), LOCK_RECORD);
@@ -458,7 +460,8 @@ static bool row_is_locked(const struct lock_table *l, const struct command *c, c
     return blocked;
 }
 
-bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t now)
+bool txn_admits(struct lock_table *l, const struct command *c, const struct cmd_args *a,
+                uint64_t now)
 {
     struct lock_check b = {l, txn_mode(c), false};
     struct cmd_args request;
@@ -508,7 +511,8 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
     return b.found;
 }
 
-uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t read_position)
+uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const struct cmd_args *a,
+                            uint64_t read_position)
 {
     if (c->fn != txn_lock && c->fn != txn_validate) return read_position;
     struct lock_owner *o = locks_find(l, id_of(a));
@@ -517,7 +521,8 @@ uint64_t txn_reply_position(struct lock_table *l, const struct command *c, const
     return c->fn == txn_lock || MUTANT(MUTANT_TXN_DIRTY_READ) ? 0 : o->read_position;
 }
 
-void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a, uint64_t now)
+void txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
+                   uint64_t now)
 {
     if (c->fn == txn_forget) {
         drop_decided(l, a);
@@ -549,14 +554,15 @@ void txn_evaluated(struct lock_table *l, const struct command *c, const struct c
     }
 }
 
-struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c, const struct cmd_args *a)
+struct bytes txn_apply_effects(const struct lock_table *l, const struct command *c,
+                               const struct cmd_args *a)
 {
     bool applies = c->fn == txn_apply && open_owner(l, id_of(a), number_of(a->v[3]));
     return applies ? a->v[4] : (struct bytes){0};
 }
 
 bool txn_parse_write(const struct command *c, const struct cmd_args *a, struct bytes *effects,
-               struct bytes *items)
+                     struct bytes *items)
 {
     struct txn_record r;
     if (c->fn == txn_apply) return *effects = a->v[4], *items = a->v[5], locks_items_valid(*items);

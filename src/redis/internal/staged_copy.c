@@ -35,18 +35,20 @@ bool staged_copy_run(struct view *v, const struct object *from, const struct obj
     struct buf lo = {0}, hi = {0};
     /* A leader does what it can by itself: commands behind this one have not waited for it. */
     int64_t size = v->at_coordinator ? STAGED_COPY_BYTES_MIN : (int64_t)(v->effects_max / 3 * 2);
-    if (!from->objid || from->objid >= WRITE_SET_TEMP_ID_MIN || !v->touch || v->cluster_version < TXN_WIDE_CLUSTER_VERSION)
+    if (!from->objid || from->objid >= WRITE_SET_TEMP_ID_MIN || !v->touch ||
+        v->cluster_version < TXN_WIDE_CLUSTER_VERSION)
         return false;
     keys_sub(&lo, from->slot, from->objid, (struct bytes){0});
     keys_sub(&hi, from->slot, from->objid + 1, (struct bytes){0});
-    enum view_result end = view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, subtract_row_size, &size);
+    enum view_result end =
+        view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, subtract_row_size, &size);
     if (end == VIEW_FOUND && view_require_coordinator(v)) take_copy(v, *from, buf_bytes(&lo), to);
     buf_deinit(&lo), buf_deinit(&hi);
     return end != VIEW_ABSENT;
 }
 
-bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marker, struct bytes rows,
-                struct reply *out)
+bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marker,
+                            struct bytes rows, struct reply *out)
 {
     struct reader r = reader_of(rows);
     uint16_t slot = slot_of(key);
@@ -73,7 +75,8 @@ bool staged_copy_write_rows(struct view *v, struct bytes key, struct bytes marke
 bool staged_copy_in_progress(struct view *v, const struct lock_table *l, struct bytes marker)
 {
     struct bytes value;
-    if (view_get(v, marker, &value) != VIEW_FOUND || !value.size || MUTANT(MUTANT_STAGED_COPY_SWEPT))
+    if (view_get(v, marker, &value) != VIEW_FOUND || !value.size ||
+        MUTANT(MUTANT_STAGED_COPY_SWEPT))
         return false;
     struct reader r = reader_of(value);
     return locks_conflict(l, reader_blob(&r), LOCK_EXCLUSIVE);

@@ -49,7 +49,8 @@ static uint64_t temp_id_of(struct bytes key)
 static struct bytes bind_key(struct binding *b, struct bytes key)
 {
     if (!temp_id_of(key)) return key;
-    keys_sub(&b->key, be16_get(key.data), bind(b, temp_id_of(key)), keys_suffix(key, KEYS_SUB_HEAD));
+    keys_sub(&b->key, be16_get(key.data), bind(b, temp_id_of(key)),
+             keys_suffix(key, KEYS_SUB_HEAD));
     return buf_bytes(&b->key);
 }
 
@@ -68,7 +69,8 @@ bool write_set_needs_objids(struct bytes effects)
     struct object o;
     for (struct reader r = reader_of(effects); effects_next(&r, &e) == 1;) {
         if (temp_id_of(e.key)) return true;
-        if (e.op == EFFECT_PUT && object_decode(e.key, e.value, &o) && o.objid >= WRITE_SET_TEMP_ID_MIN)
+        if (e.op == EFFECT_PUT && object_decode(e.key, e.value, &o) &&
+            o.objid >= WRITE_SET_TEMP_ID_MIN)
             return true;
     }
     return false;
@@ -97,7 +99,8 @@ static uint64_t effect_temp_id(const struct effect *e)
     return e->op == EFFECT_PUT || e->op == EFFECT_DEL ? temp_id_of(e->key) : 0;
 }
 
-static void staging_begin(struct view *v, struct write_set_staging *a, uint16_t slot, uint64_t temp_id)
+static void staging_begin(struct view *v, struct write_set_staging *a, uint16_t slot,
+                          uint64_t temp_id)
 {
     struct buf row = {0};
     uint64_t id = view_new_objid(v);
@@ -108,7 +111,8 @@ static void staging_begin(struct view *v, struct write_set_staging *a, uint16_t 
     buf_deinit(&row);
 }
 
-void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects, size_t bytes_max)
+void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects,
+                     size_t bytes_max)
 {
     struct binding b = {v, &a->ids};
     struct reader r = reader_of(bytes_of(effects.data + a->at, effects.size - a->at));
@@ -144,7 +148,9 @@ static bool staging_claim(struct view *v, const struct write_set_staging *a)
 bool write_set_apply(struct view *v, struct bytes effects)
 {
     static const struct map none;
-    struct binding b = {v, v->staged_write_set && staging_claim(v, v->staged_write_set) ? &v->staged_write_set->ids : &none};
+    struct binding b = {v, v->staged_write_set && staging_claim(v, v->staged_write_set)
+                               ? &v->staged_write_set->ids
+                               : &none};
     struct reader r = reader_of(effects);
     struct effect e;
     while (!v->missed && effects_next(&r, &e) == 1)

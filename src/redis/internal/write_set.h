@@ -1,6 +1,6 @@
 /* Effects that were made elsewhere: by the coordinator of a transaction, or on another thread
- * (node/router/offload.c), while their keys were locked. Who makes them cannot know which ids its new
- * objects get: it counts them from MADE_OBJIDS on, and here they become the group's own. */
+ * (node/router/offload.c), while their keys were locked. Who makes them cannot know which ids its
+ * new objects get: it counts them from MADE_OBJIDS on, and here they become the group's own. */
 #ifndef SYNOD_REDIS_INTERNAL_WRITE_SET_H
 #define SYNOD_REDIS_INTERNAL_WRITE_SET_H
 
@@ -19,16 +19,18 @@ bool write_set_apply(struct view *v, struct bytes effects);
 bool write_set_needs_objids(struct bytes effects);
 
 /* Nobody sees the rows of a new object before its key names it. So they are written ahead of the
- * other effects, some at a time, as the pieces of a long string are (redis/encoding/string_value.h), and go by
- * themselves if the rest never comes. {0}: nothing is written yet. */
+ * other effects, some at a time, as the pieces of a long string are
+ * (redis/encoding/string_value.h), and go by themselves if the rest never comes. {0}: nothing is
+ * written yet. */
 struct write_set_staging {
-    size_t at;       /* so many bytes of the effects were looked at */
-    struct map ids;  /* of the objects that are written ahead: as made -> the group's */
+    size_t at;          /* so many bytes of the effects were looked at */
+    struct map ids;     /* of the objects that are written ahead: as made -> the group's */
     struct buf markers; /* blobs: those that say that they are nobody's */
 };
 
 /* Writes the next `most` bytes of them, or so. If the evaluation fails, `a` is of no more use. */
-void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects, size_t bytes_max);
+void write_set_stage(struct view *v, struct write_set_staging *a, struct bytes effects,
+                     size_t bytes_max);
 void write_set_staging_deinit(struct write_set_staging *a);
 
 #endif

@@ -3,10 +3,10 @@
 static struct parsed_reply parse_error(struct bytes text)
 {
     static const char *const code[REPLY_STATUS_REJECTED] = {
-        [REPLY_STATUS_UNKNOWN] = "UNKNOWN",     [REPLY_STATUS_TRYAGAIN] = "TRYAGAIN",
-        [REPLY_STATUS_CLUSTERDOWN] = "CLUSTERDOWN",    [REPLY_STATUS_TXNABORT] = "TXNABORT",
-        [REPLY_STATUS_TXNLOST] = "TXNLOST",        [REPLY_STATUS_OOM] = "OOM",
-        [REPLY_STATUS_WRONGTYPE] = "WRONGTYPE", [REPLY_STATUS_NOGROUP] = "NOGROUP"};
+        [REPLY_STATUS_UNKNOWN] = "UNKNOWN",         [REPLY_STATUS_TRYAGAIN] = "TRYAGAIN",
+        [REPLY_STATUS_CLUSTERDOWN] = "CLUSTERDOWN", [REPLY_STATUS_TXNABORT] = "TXNABORT",
+        [REPLY_STATUS_TXNLOST] = "TXNLOST",         [REPLY_STATUS_OOM] = "OOM",
+        [REPLY_STATUS_WRONGTYPE] = "WRONGTYPE",     [REPLY_STATUS_NOGROUP] = "NOGROUP"};
     enum reply_status status = REPLY_STATUS_UNKNOWN;
     while (status < REPLY_STATUS_REJECTED && !bytes_starts_with(text, code[status])) status++;
     return (struct parsed_reply){status, REPLY_TYPE_ERROR, .bytes = text};
@@ -45,7 +45,8 @@ static struct parsed_reply parse_value(struct bytes *in)
     if (o.type == REPLY_TYPE_INTEGER) return o;
     if (o.number < 0) return (struct parsed_reply){.type = REPLY_TYPE_NIL};
     o.bytes = *in;
-    return o.type == REPLY_TYPE_ARRAY || take_line(in, (size_t)o.number, &o.bytes) ? o : unreadable();
+    return o.type == REPLY_TYPE_ARRAY || take_line(in, (size_t)o.number, &o.bytes) ? o
+                                                                                   : unreadable();
 }
 
 struct parsed_reply reply_parse(struct bytes reply)

@@ -7,14 +7,14 @@
 
 enum reply_status {
     REPLY_STATUS_OK,
-    REPLY_STATUS_UNKNOWN, /* it may or may not have been done. With all that follow it was not: */
-    REPLY_STATUS_TRYAGAIN,   /* its leader, or its slot, moved */
-    REPLY_STATUS_CLUSTERDOWN,    /* no leader could be reached */
-    REPLY_STATUS_TXNABORT, /* as a transaction it never got all its keys */
-    REPLY_STATUS_TXNLOST,    /* the transaction that it is a part of has its locks no more */
-    REPLY_STATUS_OOM,    /* a disk, or the memory */
+    REPLY_STATUS_UNKNOWN,  /* it may or may not have been done. With all that follow it was not: */
+    REPLY_STATUS_TRYAGAIN, /* its leader, or its slot, moved */
+    REPLY_STATUS_CLUSTERDOWN, /* no leader could be reached */
+    REPLY_STATUS_TXNABORT,    /* as a transaction it never got all its keys */
+    REPLY_STATUS_TXNLOST,     /* the transaction that it is a part of has its locks no more */
+    REPLY_STATUS_OOM,         /* a disk, or the memory */
     REPLY_STATUS_WRONGTYPE,
-    REPLY_STATUS_NOGROUP, /* of a stream's consumers */
+    REPLY_STATUS_NOGROUP,  /* of a stream's consumers */
     REPLY_STATUS_REJECTED, /* for any other reason */
 };
 
@@ -48,7 +48,8 @@ static inline bool reply_is_integer(struct parsed_reply o, int64_t number)
 /* Nothing was done, for a reason that passes. */
 static inline bool reply_is_retryable(struct parsed_reply o)
 {
-    return o.status == REPLY_STATUS_TRYAGAIN || o.status == REPLY_STATUS_CLUSTERDOWN || o.status == REPLY_STATUS_TXNABORT;
+    return o.status == REPLY_STATUS_TRYAGAIN || o.status == REPLY_STATUS_CLUSTERDOWN ||
+           o.status == REPLY_STATUS_TXNABORT;
 }
 
 /* Is it an error? Without reading more of it. */

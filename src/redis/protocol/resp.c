@@ -143,7 +143,8 @@ static int64_t parse_bulks(struct resp_args *a, struct bytes in)
         if (have == a->capacity) args_grow(a);
         a->v[have] = bytes_of(body, (size_t)size);
         p = body + size + 2;
-        if (p[-2] != '\r' || p[-1] != '\n') return protocol_error(a, "Protocol error: invalid bulk length");
+        if (p[-2] != '\r' || p[-1] != '\n')
+            return protocol_error(a, "Protocol error: invalid bulk length");
     }
     return finish(a, in, resumed, (size_t)(p - in.data));
 }

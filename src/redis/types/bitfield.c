@@ -107,7 +107,8 @@ static bool check_fields(const struct cmd_args *a, size_t *count, size_t *size, 
 
 /* ---- the string ---- */
 
-#define CHUNKS_MAX (COMMAND_VALUE_MAX / STRING_VALUE_CHUNK + 1) /* a field may begin in the last byte */
+#define CHUNKS_MAX                                                                                 \
+    (COMMAND_VALUE_MAX / STRING_VALUE_CHUNK + 1) /* a field may begin in the last byte */
 
 struct chunk_cache {
     struct view *v;
@@ -119,12 +120,13 @@ struct chunk_cache {
 /* NULL: the view missed. */
 static uint8_t *byte_of(struct chunk_cache *p, size_t at)
 {
-    size_t number = at / STRING_VALUE_CHUNK, from = number * STRING_VALUE_CHUNK, old_size = string_value_size(&p->o);
+    size_t number = at / STRING_VALUE_CHUNK, from = number * STRING_VALUE_CHUNK,
+           old_size = string_value_size(&p->o);
     if (!p->chunk[number]) {
         size_t left = from < old_size ? old_size - from : 0;
         struct buf scratch = {0};
-        if (!string_value_read(p->v, &p->o, left ? from : 0, left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK,
-                          &scratch)) {
+        if (!string_value_read(p->v, &p->o, left ? from : 0,
+                               left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK, &scratch)) {
             buf_deinit(&scratch);
             return NULL;
         }
@@ -172,7 +174,8 @@ static bool write_back(struct chunk_cache *p, size_t size)
     for (size_t i = 0; i * STRING_VALUE_CHUNK < size; i++) {
         size_t at = i * STRING_VALUE_CHUNK, left = size - at;
         if (!p->changed[i]) continue;
-        struct bytes chunk = bytes_of(p->chunk[i], left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK);
+        struct bytes chunk =
+            bytes_of(p->chunk[i], left < STRING_VALUE_CHUNK ? left : STRING_VALUE_CHUNK);
         if (!string_value_write(p->v, &p->o, at, chunk)) return false;
         if (object_get(p->v, p->o.key, &p->o) == OBJECT_MISSED) return false;
     }

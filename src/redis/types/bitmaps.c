@@ -66,7 +66,8 @@ static void bits_setbit(struct view *v, const struct cmd_args *a, struct reply *
     size_t at = (size_t)offset / 8;
     if (!byte_at(v, &o, at, &old)) return;
     uint8_t mask = (uint8_t)(0x80 >> offset % 8), byte = bit ? old | mask : old & (uint8_t)~mask;
-    if ((byte != old || at >= string_value_size(&o)) && !string_value_write(v, &o, at, bytes_of(&byte, 1)))
+    if ((byte != old || at >= string_value_size(&o)) &&
+        !string_value_write(v, &o, at, bytes_of(&byte, 1)))
         return;
     reply_i64(out, (old & mask) != 0);
 }

@@ -127,8 +127,8 @@ bool dump_put(struct view *v, const struct object *o, struct dump_part *part, st
                                                [OBJECT_LIST] = RDB_LIST,
                                                [OBJECT_SET] = RDB_SET,
                                                [OBJECT_ZSET] = RDB_ZSET};
-    struct dump_writer to = {out, part,
-                         part->bytes_max < SIZE_MAX - out->size ? out->size + part->bytes_max : SIZE_MAX};
+    struct dump_writer to = {
+        out, part, part->bytes_max < SIZE_MAX - out->size ? out->size + part->bytes_max : SIZE_MAX};
     part->next = 0;
     if (o->type == OBJECT_HASH) return put_hash(v, o, &to);
     if (o->type == OBJECT_STREAM) return stream_dump(v, o, part, to.end, out);
@@ -217,7 +217,8 @@ static const struct command *find_restore_command(const struct cmd_args *a)
 }
 
 /* One command, its key put in. False: missed, or refused. */
-static bool replay_command(struct view *v, struct bytes key, struct bytes command, struct buf *arg_buffer)
+static bool replay_command(struct view *v, struct bytes key, struct bytes command,
+                           struct buf *arg_buffer)
 {
     struct buf reply_bytes = {0};
     struct reader r = reader_of(command);
@@ -242,12 +243,14 @@ static bool replay_commands(struct view *v, struct bytes key, struct bytes comma
     struct buf arg_buffer = {0};
     struct reader r = reader_of(commands);
     bool good = true;
-    while (good && reader_remaining(&r)) good = replay_command(v, key, reader_blob(&r), &arg_buffer);
+    while (good && reader_remaining(&r))
+        good = replay_command(v, key, reader_blob(&r), &arg_buffer);
     buf_deinit(&arg_buffer);
     return good && !r.bad;
 }
 
-static void restore(struct view *v, const struct restore_args *r, struct object *o, struct reply *out)
+static void restore(struct view *v, const struct restore_args *r, struct object *o,
+                    struct reply *out)
 {
     struct view_mark mark = view_mark(v);
     struct bytes key = o->key, commands = bytes_of(r->payload.data + 1, r->payload.size - 1);

@@ -6,9 +6,9 @@
 #include "redis/encoding/object.h"
 
 struct dump_part {
-    uint64_t from; /* 0: the beginning; else what `next` was */
-    size_t bytes_max;   /* bytes, or so; a string is never divided */
-    uint64_t next; /* is set; 0: that was all */
+    uint64_t from;    /* 0: the beginning; else what `next` was */
+    size_t bytes_max; /* bytes, or so; a string is never divided */
+    uint64_t next;    /* is set; 0: that was all */
 };
 
 /* Appends type:1 and the value, or a part of that; nothing, if all fields of a hash have expired.

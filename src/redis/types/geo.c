@@ -1,4 +1,5 @@
-/* Places: members of sorted sets whose scores are places on the earth (redis/encoding/geohash.h). */
+/* Places: members of sorted sets whose scores are places on the earth (redis/encoding/geohash.h).
+ */
 #include "redis/encoding/geohash.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/zset.h"
@@ -349,7 +350,7 @@ static bool store_found(struct view *v, const struct object *to, const struct se
 }
 
 static void search_and_reply(struct view *v, struct collection *c, const struct search *s,
-                   const struct object *to, struct reply *out)
+                             const struct object *to, struct reply *out)
 {
     size_t count;
     struct match *all = search(c, s, &count);

@@ -272,7 +272,7 @@ static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *o
 
 /* Are none of the fields there (or all)? */
 static bool presence_condition_met(struct view *v, const struct object *o, const struct options *x,
-                           const struct field_args *f)
+                                   const struct field_args *f)
 {
     struct bytes value;
     for (uint32_t i = 0; i < f->count && (x->none || x->all); i++) {

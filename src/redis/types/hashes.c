@@ -269,7 +269,7 @@ static void cmd_hvals(struct view *v, const struct cmd_args *a, struct reply *ou
 
 struct choice {
     uint64_t index;         /* rank of the field */
-    uint32_t reply_index;          /* place in the reply */
+    uint32_t reply_index;   /* place in the reply */
     size_t at, name, value; /* its bytes in `text` */
 };
 
@@ -413,10 +413,10 @@ static void cmd_hrandfield(struct view *v, const struct cmd_args *a, struct repl
 /* ---- HSCAN ----
  *
  * Up to SCAN_WHOLE fields come at once, as in Redis. Above, the cursor is the place of the next
- * field (redis/encoding/fields.h): it needs no memory of the walk and survives any change of the hash, so a
- * field that is there all the time is returned. Fields of one place are never divided between two
- * calls; two have the same by chance alone, but in hashes that versions before wrote as rows. The
- * first is returned by the call with cursor 0, so 0 never means "go on". */
+ * field (redis/encoding/fields.h): it needs no memory of the walk and survives any change of the
+ * hash, so a field that is there all the time is returned. Fields of one place are never divided
+ * between two calls; two have the same by chance alone, but in hashes that versions before wrote as
+ * rows. The first is returned by the call with cursor 0, so 0 never means "go on". */
 
 #define SCAN_WHOLE 512
 
@@ -434,8 +434,8 @@ static bool hscan_one(void *ctx, struct bytes name, struct bytes value)
     struct hscan *s = ctx;
     uint64_t position = fields_scan_position(s->object, name);
 
-    bool enough =
-        s->visited >= s->limit || (s->visited && s->limit < UINT64_MAX && view_should_yield(s->view));
+    bool enough = s->visited >= s->limit ||
+                  (s->visited && s->limit < UINT64_MAX && view_should_yield(s->view));
     if (enough && position != s->position) {
         s->next = position;
         return false;

@@ -350,7 +350,8 @@ static void hll_pfdebug(struct view *v, const struct cmd_args *a, struct reply *
     }
     if (!registers && !dense && !bytes_equal_nocase(subcommand, "decode")) {
         reply_errorf(out, "ERR Unknown PFDEBUG subcommand '%.*s'",
-                     (int)(subcommand.size < 128 ? subcommand.size : 128), (const char *)subcommand.data);
+                     (int)(subcommand.size < 128 ? subcommand.size : 128),
+                     (const char *)subcommand.data);
         return;
     }
     if (!add_value(&h, &o, out)) return;

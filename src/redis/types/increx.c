@@ -44,7 +44,7 @@ static void put(struct view *v, const struct object *o, const struct set_options
 }
 
 static void add_integer(struct view *v, const struct object *o, const struct set_options *opt,
-                      const struct integer_args *n, int64_t expire_ms, struct reply *out)
+                        const struct integer_args *n, int64_t expire_ms, struct reply *out)
 {
     char text[REPLY_I64_MAX];
     int64_t old = 0, by;
@@ -76,7 +76,7 @@ static void reply_float(struct reply *out, long double n)
 }
 
 static void add_float(struct view *v, const struct object *o, const struct set_options *opt,
-                       const struct float_args *n, int64_t expire_ms, struct reply *out)
+                      const struct float_args *n, int64_t expire_ms, struct reply *out)
 {
     char text[REPLY_HUMAN_MAX];
     long double old = 0, by = n->by;
@@ -108,8 +108,8 @@ static void add_float(struct view *v, const struct object *o, const struct set_o
 /* ---- the command ---- */
 
 /* False: the error is written. */
-static bool parse_numbers(const struct set_options *opt, struct integer_args *w, struct float_args *b,
-                          struct reply *out)
+static bool parse_numbers(const struct set_options *opt, struct integer_args *w,
+                          struct float_args *b, struct reply *out)
 {
     *w = (struct integer_args){1, INT64_MIN, INT64_MAX};
     *b = (struct float_args){1, -LDBL_MAX, LDBL_MAX};

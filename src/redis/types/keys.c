@@ -199,7 +199,8 @@ static bool contents_field(void *ctx, struct bytes name, struct bytes value)
 static bool contents_read(struct view *v, const struct object *from, struct contents *c,
                           struct reply *out)
 {
-    if (from->type == OBJECT_STRING) return string_value_read(v, from, 0, string_value_size(from), &c->bytes);
+    if (from->type == OBJECT_STRING)
+        return string_value_read(v, from, 0, string_value_size(from), &c->bytes);
     if (!fields_each(v, from, 0, contents_field, c)) return false;
     if (c->too_large) reply_error(out, COLLECTION_ERR_COPY);
     return !c->too_large;
@@ -374,7 +375,9 @@ static const char *encoding_of(struct view *v, struct object *o)
     int64_t n;
     if (o->type == OBJECT_HASH) return hash_encoding(v, o);
     if (o->type >= OBJECT_LIST) return collection_encoding(v, o);
-    return bytes_to_i64(o->string, &n) ? "int" : string_value_size(o) <= EMBSTR_BYTES ? "embstr" : "raw";
+    return bytes_to_i64(o->string, &n)            ? "int"
+           : string_value_size(o) <= EMBSTR_BYTES ? "embstr"
+                                                  : "raw";
 }
 
 static void cmd_object_encoding(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -454,7 +457,8 @@ static void cmd_memory_usage(struct view *v, const struct cmd_args *a, struct re
     uint64_t bytes = KEYS_META_HEAD + o.key.size + 2 + OBJECT_ROW_OVERHEAD;
     if (o.expire_ms >= 0) bytes += 8 + KEYS_EXPIRY_HEAD + o.key.size + OBJECT_ROW_OVERHEAD;
     if (o.type == OBJECT_STRING && o.objid)
-        bytes += (o.count / STRING_VALUE_CHUNK + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
+        bytes +=
+            (o.count / STRING_VALUE_CHUNK + 1) * (KEYS_SUB_HEAD + 4 + OBJECT_ROW_OVERHEAD) + 16;
     if (o.type == OBJECT_STRING || (o.objid == 0 && !o.maps))
         return reply_i64(out, (int64_t)(bytes + (o.objid ? o.count : o.string.size)));
 
@@ -515,8 +519,8 @@ static void cmd_flushdb(struct view *v, const struct cmd_args *a, struct reply *
 #define EXPIRE_SYNTAX "[NX | XX | GT | LT]"
 
 const struct command keys_commands[] = {
-    {"countkeysinslot", "cluster", 3, CMD_READONLY | CMD_SCANS_KEYSPACE, .fn = scan_cmd_countkeysinslot,
-     .group = "cluster", .since = "3.0.0",
+    {"countkeysinslot", "cluster", 3, CMD_READONLY | CMD_SCANS_KEYSPACE,
+     .fn = scan_cmd_countkeysinslot, .group = "cluster", .since = "3.0.0",
      .complexity = "O(N) where N is the number of keys in the slot",
      .summary = "Returns the number of keys in a hash slot", .syntax = "slot"},
     {"getkeysinslot", "cluster", 4, CMD_READONLY | CMD_SCANS_KEYSPACE, .fn = scan_cmd_getkeysinslot,
@@ -557,8 +561,9 @@ const struct command keys_commands[] = {
      .complexity = "O(N) for N keys; O(1) in a group that only ever held keys of database 0",
      .summary = "Deletes the keys of the selected database, some at a time",
      .syntax = "[ASYNC | SYNC]"},
-    {"keys", NULL, 2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CONCAT, .fn = scan_cmd_keys,
-     .group = "generic", .since = "1.0.0", .complexity = "O(N) where N is the number of keys",
+    {"keys", NULL, 2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CONCAT,
+     .fn = scan_cmd_keys, .group = "generic", .since = "1.0.0",
+     .complexity = "O(N) where N is the number of keys",
      .summary = "Returns the keys that match a pattern", .syntax = "pattern"},
     {"usage", "memory", -3, CMD_READONLY, KEY_OF, .fn = cmd_memory_usage, .group = "server",
      .since = "4.0.0", .complexity = "O(N) where N is the number of samples",
@@ -606,8 +611,8 @@ const struct command keys_commands[] = {
     {"renamenx", NULL, 3, CMD_WRITE | CMD_FAST, KEYS_TWO, .fn = cmd_renamenx, .since = "1.0.0",
      .complexity = "O(1) within a slot, else O(N) where N is the size of the value",
      .summary = "Renames a key if no key has the new name", .syntax = "key newkey"},
-    {"scan", NULL, -2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CURSOR, .fn = scan_cmd_scan,
-     .group = "generic", .since = "2.8.0", .complexity = "O(COUNT) a call",
+    {"scan", NULL, -2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CURSOR,
+     .fn = scan_cmd_scan, .group = "generic", .since = "2.8.0", .complexity = "O(COUNT) a call",
      .summary = "Walks over the keys",
      .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]"},
     {"census", "synod", 3, CMD_READONLY | CMD_SCANS_KEYSPACE | CMD_INTERNAL | CMD_NOSCRIPT,

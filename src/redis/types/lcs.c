@@ -41,7 +41,7 @@ static bool parse(const struct cmd_args *a, struct lcs_options *opt, struct repl
 struct lcs {
     struct bytes a, b;
     struct buf scratch[2]; /* where long ones are put together */
-    uint32_t *cell;     /* (a.size + 1) rows of (b.size + 1) */
+    uint32_t *cell;        /* (a.size + 1) rows of (b.size + 1) */
 };
 
 static uint32_t *cell(const struct lcs *l, size_t i, size_t j)
@@ -144,7 +144,8 @@ static bool both_strings(struct view *v, const struct cmd_args *args, struct lcs
         reply_error(out, "ERR The specified keys must contain string values");
         return false;
     }
-    return string_value_get(v, &a, &l->scratch[0], &l->a) && string_value_get(v, &b, &l->scratch[1], &l->b);
+    return string_value_get(v, &a, &l->scratch[0], &l->a) &&
+           string_value_get(v, &b, &l->scratch[1], &l->b);
 }
 
 static void run(struct view *v, struct lcs *l, const struct lcs_options *opt, struct reply *out)

@@ -1,5 +1,5 @@
-/* Lists: sequences of items in one counted map (redis/encoding/counted_map.h), so that both ends, any place and
- * the length cost a few short rows.
+/* Lists: sequences of items in one counted map (redis/encoding/counted_map.h), so that both ends,
+ * any place and the length cost a few short rows.
  *
  * Commands that may wait for an item answer at once: with an item if there is one, else as if their
  * time were over. */
@@ -182,8 +182,8 @@ static void cmd_brpop(struct view *v, const struct cmd_args *a, struct reply *ou
 
 /* ---- moving ---- */
 
-static void move(struct view *v, const struct cmd_args *a, bool from_left, bool to_left, bool blocking,
-                 struct reply *out)
+static void move(struct view *v, const struct cmd_args *a, bool from_left, bool to_left,
+                 bool blocking, struct reply *out)
 {
     struct collection c, d;
     struct counted_map_cursor p;

@@ -45,10 +45,11 @@ bool set_options_parse(const struct cmd_args *a, uint32_t from, uint32_t allowed
     *o = (struct set_options){0};
     for (uint32_t i = from; i < a->count; i++) {
         const struct option_spec *w = option_specs,
-                              *end = option_specs + sizeof option_specs / sizeof *option_specs;
+                                 *end = option_specs + sizeof option_specs / sizeof *option_specs;
         while (w < end && !bytes_equal_nocase(a->v[i], w->name)) w++;
         if (w == end || !(w->option & allowed) || (w->excludes & o->given) ||
-            (allowed & SET_NO_REPEATS && w->option & o->given) || (w->has_value && ++i == a->count)) {
+            (allowed & SET_NO_REPEATS && w->option & o->given) ||
+            (w->has_value && ++i == a->count)) {
             reply_error(out, ERR_SYNTAX);
             return false;
         }
@@ -81,11 +82,12 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
 }
 
 bool set_options_check(struct view *v, const struct object *o, const struct set_options *opt,
-                      bool *satisfied)
+                       bool *satisfied)
 {
     bool exists = o->type != OBJECT_NONE, equal = false;
     uint64_t digest = 0;
-    if (exists && opt->given & (SET_IFEQ | SET_IFNE) && !string_value_equals(v, o, opt->compare, &equal))
+    if (exists && opt->given & (SET_IFEQ | SET_IFNE) &&
+        !string_value_equals(v, o, opt->compare, &equal))
         return false;
     if (exists && opt->given & (SET_IFDEQ | SET_IFDNE)) {
         if (!string_value_digest(v, o, &digest)) return false;

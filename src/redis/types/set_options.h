@@ -48,6 +48,6 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
 /* Do the conditions hold for the key? It is a string or absent if it is compared. False: the view
  * missed. */
 bool set_options_check(struct view *v, const struct object *o, const struct set_options *opt,
-                      bool *satisfied);
+                       bool *satisfied);
 
 #endif

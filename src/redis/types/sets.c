@@ -1,6 +1,6 @@
-/* Sets: a counted map (redis/encoding/counted_map.h) whose keys are a hash of the member, 8 bytes, and the
- * member. So members of all sets stand in one order, and what several sets have or have not in
- * common is found by walking them side by side; a random member is one of a random rank. */
+/* Sets: a counted map (redis/encoding/counted_map.h) whose keys are a hash of the member, 8 bytes,
+ * and the member. So members of all sets stand in one order, and what several sets have or have not
+ * in common is found by walking them side by side; a random member is one of a random rank. */
 #include "redis/command/args.h"
 #include "redis/encoding/collection.h"
 #include "redis/command/scan.h"
@@ -57,7 +57,8 @@ static void change(struct view *v, const struct cmd_args *a, change_fn *fn, stru
     struct buf scratch = {0};
     int64_t changed = 0;
     if (!set_get(v, a->v[1], &c, out)) return;
-    for (uint32_t i = 2; i < a->count && !v->missed; i++) changed += fn(&c.map[0], &scratch, a->v[i]);
+    for (uint32_t i = 2; i < a->count && !v->missed; i++)
+        changed += fn(&c.map[0], &scratch, a->v[i]);
     reply_i64(out, changed);
     collection_end(&c);
     buf_deinit(&scratch);
@@ -129,7 +130,7 @@ static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *ou
 /* ---- random members ---- */
 
 #define DENSE      4 /* who wants more than one in so many has as good as all drawn */
-#define STEP_MAX       8 /* entries that are stepped over rather than looked for */
+#define STEP_MAX   8 /* entries that are stepped over rather than looked for */
 #define DRAW_NS    100
 #define DRAW_BYTES 40 /* of memory for each rank, at most */
 
@@ -160,7 +161,8 @@ static uint64_t *draw(struct view *v, uint64_t size, uint64_t count)
     return rank;
 }
 
-static void reply_ranks(struct counted_map *e, const uint64_t *rank, uint64_t count, struct reply *out)
+static void reply_ranks(struct counted_map *e, const uint64_t *rank, uint64_t count,
+                        struct reply *out)
 {
     struct counted_map_cursor p;
     bool found = true;
@@ -206,7 +208,8 @@ static void reply_any(struct counted_map *e, uint64_t count, struct reply *out)
     size_t before = out->out->size;
     if (!view_work(v, count * DRAW_NS)) return;
     reply_array(out, count);
-    for (uint64_t i = 0; i < count && counted_map_at(e, prng_below(&v->random, e->count), &p); i++) {
+    for (uint64_t i = 0; i < count && counted_map_at(e, prng_below(&v->random, e->count), &p);
+         i++) {
         reply_bulk(out, collection_member(p.key));
         if (out->out->size - before < ARGS_RANDOM_BYTES) continue;
         out->out->size = before;
@@ -361,7 +364,7 @@ struct result {
     struct reply *out;
     struct counted_map *into;
     struct counted_map_cursor end; /* of `into` */
-    uint64_t count, limit;     /* limit: 0: none */
+    uint64_t count, limit;         /* limit: 0: none */
 };
 
 typedef void combine_fn(struct view *v, struct sources *s, struct result *r);

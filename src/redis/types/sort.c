@@ -20,8 +20,8 @@
 /* "before*behind->field": a key whose name has the item in place of the star, or a field of it. */
 struct pattern {
     struct bytes prefix, suffix, field;
-    bool is_self; /* "#" */
-    bool has_star;  /* there is a star: else it names nothing */
+    bool is_self;  /* "#" */
+    bool has_star; /* there is a star: else it names nothing */
 };
 
 struct item {
@@ -141,7 +141,8 @@ static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64
         if (!name_key(s, p, &s->item[i])) continue;
         (void)view_allocates(s->view, s->key.size); /* the runner keeps each key that it locks */
         struct cmd_args alone = {(struct bytes[]){BYTES("SORT"), buf_bytes(&s->key)}, 2};
-        s->denied = s->command && user_check_command(s->view->user, s->command, &alone, s->view->db).kind;
+        s->denied =
+            s->command && user_check_command(s->view->user, s->command, &alone, s->view->db).kind;
         if (!s->denied) (void)view_touch(s->view, buf_bytes(&s->key), false);
     }
     return !s->view->missed;
@@ -149,7 +150,7 @@ static bool touch(struct sort *s, const struct pattern *p, uint64_t from, uint64
 
 /* What the pattern comes to, borrowed until the next call; false: nothing, or missed. */
 static bool lookup(struct sort *s, const struct pattern *p, const struct item *x,
-                    struct bytes *value)
+                   struct bytes *value)
 {
     struct view *v = s->view;
     struct object o;
@@ -354,8 +355,8 @@ static void cmd_sort_ro(struct view *v, const struct cmd_args *a, struct reply *
 #define SYNTAX "key [BY pattern] [LIMIT offset count] [GET pattern] [ASC|DESC] "
 
 const struct command sort_commands[] = {
-    {"sort", NULL, -2, CMD_WRITE | CMD_DENYOOM | CMD_UNDECLARED_KEYS, .first = 1, .last = 1, .step = 1,
-     .group = "generic", .fn = cmd_sort, .since = "1.0.0",
+    {"sort", NULL, -2, CMD_WRITE | CMD_DENYOOM | CMD_UNDECLARED_KEYS, .first = 1, .last = 1,
+     .step = 1, .group = "generic", .fn = cmd_sort, .since = "1.0.0",
      .complexity = "O(N log N) where N is the number of items",
      .summary = "Sorts a list, a set or a sorted set, by itself or by other keys, which may lie "
                 "anywhere; GET may come several times",

@@ -128,7 +128,8 @@ static uint64_t rough_bytes(struct view *v, const struct object *o)
         struct counted_map *e = &c.map[i];
         uint64_t n = 0, size = 0;
         bool more = e->depth && counted_map_at(e, 0, &p);
-        for (; more && n < 100; more = counted_map_next(e, &p), n++) size += p.key.size + p.value.size;
+        for (; more && n < 100; more = counted_map_next(e, &p), n++)
+            size += p.key.size + p.value.size;
         if (n) bytes += size * e->count / n;
     }
     collection_end(&c);

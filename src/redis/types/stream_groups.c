@@ -329,7 +329,8 @@ struct pending_query {
 };
 
 /* [IDLE min-idle-time] start end count [consumer], from argument 3 on */
-static bool parse_pending_query(const struct cmd_args *a, struct pending_query *q, struct reply *out)
+static bool parse_pending_query(const struct cmd_args *a, struct pending_query *q,
+                                struct reply *out)
 {
     uint32_t i = 3;
     *q = (struct pending_query){0};
@@ -345,8 +346,8 @@ static bool parse_pending_query(const struct cmd_args *a, struct pending_query *
            stream_id_parse_end(a->v[i + 1], &q->to, out);
 }
 
-static void reply_pending(struct stream *s, const struct stream_group *g, const struct pending_query *q,
-                          struct reply *out)
+static void reply_pending(struct stream *s, const struct stream_group *g,
+                          const struct pending_query *q, struct reply *out)
 {
     struct stream_consumer c = {.number = g->number};
     struct stream_pending p;
@@ -387,10 +388,10 @@ static void cmd_xpending(struct view *v, const struct cmd_args *a, struct reply 
 /* ---- claiming ---- */
 
 struct claim {
-    int64_t min_idle_ms;      /* it must have been idle for so long */
-    int64_t delivered_ms;      /* then it is pending since; -1: now */
-    int64_t delivery_count;         /* given so often; -1: once more */
-    struct stream_id last; /* XCLAIM: delivered to the group */
+    int64_t min_idle_ms;    /* it must have been idle for so long */
+    int64_t delivered_ms;   /* then it is pending since; -1: now */
+    int64_t delivery_count; /* given so often; -1: once more */
+    struct stream_id last;  /* XCLAIM: delivered to the group */
     bool force, only_ids;
     struct stream_consumer to; /* number 0: has got nothing yet, and may not be there */
     uint32_t ids;              /* XCLAIM: arguments 5 to there */
@@ -426,7 +427,8 @@ static bool parse_claim_option(const struct cmd_args *a, uint32_t *i, int64_t no
     *i += 2;
     if (at + 1 < a->count && bytes_equal_nocase(word, "idle")) {
         if (!parse_claim_number(a, at, "IDLE", &c->delivered_ms, out)) return false;
-        if (__builtin_sub_overflow(now_ms, c->delivered_ms, &c->delivered_ms)) c->delivered_ms = now_ms;
+        if (__builtin_sub_overflow(now_ms, c->delivered_ms, &c->delivered_ms))
+            c->delivered_ms = now_ms;
         return true;
     }
     if (at + 1 < a->count && bytes_equal_nocase(word, "time"))
@@ -457,7 +459,8 @@ static bool parse_claim(const struct cmd_args *a, int64_t now_ms, struct claim *
 
 /* Gives a pending entry to the consumer, who is answered with it. */
 static void claim_entry(struct stream *s, const struct stream_group *g, struct claim *c,
-                 struct stream_pending *p, const struct counted_map_cursor *entry, struct reply *out)
+                        struct stream_pending *p, const struct counted_map_cursor *entry,
+                        struct reply *out)
 {
     if (!c->to.number) {
         (void)stream_consumer_find(s, g, c->to.name, &c->to);
@@ -524,7 +527,8 @@ static void cmd_xclaim(struct view *v, const struct cmd_args *a, struct reply *o
 static bool parse_autoclaim(const struct cmd_args *a, int64_t now_ms, struct claim *c,
                             struct reply *out)
 {
-    *c = (struct claim){.delivered_ms = now_ms, .delivery_count = -1, .count = 100, .to.name = a->v[3]};
+    *c = (struct claim){
+        .delivered_ms = now_ms, .delivery_count = -1, .count = 100, .to.name = a->v[3]};
     if (!parse_idle(a->v[4], "XAUTOCLAIM", &c->min_idle_ms, out) ||
         !stream_id_parse_start(a->v[5], &c->from, out))
         return false;
@@ -558,7 +562,8 @@ static void claim_idle(struct stream *s, const struct stream_group *g, struct cl
     struct stream_pending p;
     struct counted_map_cursor entry;
     struct buf claimed = {0}, deleted = {0};
-    struct reply claimed_reply = reply_part(out, &claimed), deleted_reply = reply_part(out, &deleted);
+    struct reply claimed_reply = reply_part(out, &claimed),
+                 deleted_reply = reply_part(out, &deleted);
     size_t reply_count = 0, deleted_count = 0;
     int64_t tries = c->count * AUTOCLAIM_SCAN_FACTOR;
     bool more = next_pending(s, g, c->from, &p);

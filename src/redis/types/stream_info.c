@@ -124,8 +124,8 @@ static void put_stream(struct stream *s, struct reply *out)
 }
 
 /* Of a group, or of one of its consumers: whose name is then left out. */
-static void put_pending(struct stream *s, const struct stream_group *g, uint64_t owner, uint64_t max,
-                        struct reply *out)
+static void put_pending(struct stream *s, const struct stream_group *g, uint64_t owner,
+                        uint64_t max, struct reply *out)
 {
     struct stream_pending p;
     struct stream_consumer c = {0};

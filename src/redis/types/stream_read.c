@@ -159,7 +159,8 @@ static struct stream_span at_most(struct stream_span span, int64_t count)
     return span;
 }
 
-static struct stream_span entries_after(const struct read *r, struct stream *s, struct stream_id after)
+static struct stream_span entries_after(const struct read *r, struct stream *s,
+                                        struct stream_id after)
 {
     struct stream_span span = {0};
     if (stream_id_increment(&after)) span = stream_between(s, after, STREAM_ID_MAX);
@@ -174,7 +175,7 @@ static void reply_key(struct bytes key, struct reply *out)
 
 /* The consumer as it is from now on. */
 static void touch_consumer(const struct read *r, struct stream *s, const struct stream_group *g,
-                         struct stream_consumer *c)
+                           struct stream_consumer *c)
 {
     (void)stream_consumer_find(s, g, r->consumer, c);
     c->seen_ms = c->active_ms = s->c.rows.view->now_ms;
@@ -291,8 +292,8 @@ const struct command stream_read_commands[] = {
      .complexity = "O(log N + M) where M is the number of entries returned",
      .summary = "Returns the entries that came after an id, of some streams; may wait for one",
      .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"},
-    {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .blocks_on = 'g', .since = "5.0.0",
-     .complexity = "O(M log N) where M is the number of entries returned",
+    {"xreadgroup", NULL, -7, CMD_WRITE, KEYS, .fn = cmd_xreadgroup, .blocks_on = 'g',
+     .since = "5.0.0", .complexity = "O(M log N) where M is the number of entries returned",
      .summary = "Gives a consumer entries that are new to its group, or again what it has not "
                 "acknowledged; may wait for one",
      .syntax = "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key "

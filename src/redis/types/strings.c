@@ -221,7 +221,8 @@ static bool pairs_allow(struct view *v, const struct cmd_args *pairs, const stru
     bool satisfied = true;
     for (uint32_t i = 0; satisfied && i < pairs->count; i += 2) {
         struct object o;
-        if (object_get(v, pairs->v[i], &o) == OBJECT_MISSED || !set_options_check(v, &o, opt, &satisfied))
+        if (object_get(v, pairs->v[i], &o) == OBJECT_MISSED ||
+            !set_options_check(v, &o, opt, &satisfied))
             return false;
     }
     return satisfied;

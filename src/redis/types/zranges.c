@@ -291,9 +291,9 @@ static void cmd_zremrangebylex(struct view *v, const struct cmd_args *a, struct 
 
 /* ---- rows ---- */
 
-#define KEY   .first = 1, .last = 1, .step = 1, .group = "sorted-set"
-#define FOUND "O(log N + M) where M is the number of members returned"
-#define REMOVED  "O(M*log N) where M is the number of members removed"
+#define KEY     .first = 1, .last = 1, .step = 1, .group = "sorted-set"
+#define FOUND   "O(log N + M) where M is the number of members returned"
+#define REMOVED "O(M*log N) where M is the number of members removed"
 
 const struct command zranges_commands[] = {
     {"zcount", NULL, 4, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_zcount, .since = "2.0.0",

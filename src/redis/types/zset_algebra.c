@@ -261,7 +261,7 @@ static bool merge(struct view *v, const struct cmd_args *a, uint32_t at, const c
 /* ---- commands ---- */
 
 static void merge_and_reply(struct view *v, const struct cmd_args *a, enum op op, const char *name,
-                   struct reply *out)
+                            struct reply *out)
 {
     struct merge m = {.op = op};
     if (merge(v, a, 1, name, &m, out)) {
@@ -328,14 +328,15 @@ static void cmd_zdiffstore(struct view *v, const struct cmd_args *a, struct repl
     CMD_WRITE | CMD_DENYOOM | CMD_NUMKEYS, .first = 2, .last = 1, .step = 1, .group = "sorted-set"
 #define UNION_COST "O(N*log N) where N is the number of members of all sets"
 #define INTER_COST "O(N*K*log N) where N is the size of the smallest of K sets"
-#define DIFF_COST   "O(N*K*log N) where N is the size of the first of K sets"
+#define DIFF_COST  "O(N*K*log N) where N is the size of the first of K sets"
 
 const struct command zmerge_commands[] = {
     {"zdiff", NULL, -3, KEYS, .fn = cmd_zdiff, .since = "6.2.0", .complexity = DIFF_COST,
      .summary = "Returns the members of the first set that no other one has",
      .syntax = "numkeys key [key ...] [WITHSCORES]"},
-    {"zdiffstore", NULL, -4, STORED, .fn = cmd_zdiffstore, .since = "6.2.0", .complexity = DIFF_COST,
-     .summary = "Stores what ZDIFF returns", .syntax = "destination numkeys key [key ...]"},
+    {"zdiffstore", NULL, -4, STORED, .fn = cmd_zdiffstore, .since = "6.2.0",
+     .complexity = DIFF_COST, .summary = "Stores what ZDIFF returns",
+     .syntax = "destination numkeys key [key ...]"},
     {"zinter", NULL, -3, KEYS, .fn = cmd_zinter, .since = "6.2.0", .complexity = INTER_COST,
      .summary = "Returns the members that all sets have",
      .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
@@ -343,16 +344,16 @@ const struct command zmerge_commands[] = {
     {"zintercard", NULL, -3, KEYS, .fn = cmd_zintercard, .since = "7.0.0", .complexity = INTER_COST,
      .summary = "Counts the members that all sets have",
      .syntax = "numkeys key [key ...] [LIMIT limit]"},
-    {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0", .complexity = INTER_COST,
-     .summary = "Stores what ZINTER returns",
+    {"zinterstore", NULL, -4, STORED, .fn = cmd_zinterstore, .since = "2.0.0",
+     .complexity = INTER_COST, .summary = "Stores what ZINTER returns",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
                "[AGGREGATE <SUM|MIN|MAX>]"},
     {"zunion", NULL, -3, KEYS, .fn = cmd_zunion, .since = "6.2.0", .complexity = UNION_COST,
      .summary = "Returns the members that any set has",
      .syntax = "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] "
                "[WITHSCORES]"},
-    {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0", .complexity = UNION_COST,
-     .summary = "Stores what ZUNION returns",
+    {"zunionstore", NULL, -4, STORED, .fn = cmd_zunionstore, .since = "2.0.0",
+     .complexity = UNION_COST, .summary = "Stores what ZUNION returns",
      .syntax = "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
                "[AGGREGATE <SUM|MIN|MAX>]"},
 };

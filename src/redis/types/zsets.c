@@ -1,5 +1,5 @@
-/* Sorted sets: one member, or some of one set. How they are stored: redis/encoding/zset.h. Ranges of them:
- * zranges.c; several sets: zset_algebra.c.
+/* Sorted sets: one member, or some of one set. How they are stored: redis/encoding/zset.h. Ranges
+ * of them: zranges.c; several sets: zset_algebra.c.
  *
  * Commands that may wait for a member answer at once: with one if there is any, else as if their
  * time were over. */
@@ -27,7 +27,8 @@ struct zadd_state {
     double score;
 };
 
-static bool parse_zadd(const struct cmd_args *a, int flags, struct zadd_state *add, struct reply *out)
+static bool parse_zadd(const struct cmd_args *a, int flags, struct zadd_state *add,
+                       struct reply *out)
 {
     static const char *const name[] = {"nx", "xx", "gt", "lt", "ch", "incr"};
     uint32_t at = 2;

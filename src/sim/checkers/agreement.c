@@ -44,8 +44,8 @@ bool agreement_is_config_position(const struct agreement *a, uint32_t group, uin
 
 /* ---- entries ---- */
 
-static void record_first_apply(struct member *m, uint32_t group, const struct paxos_entry *e, bool valid,
-                        uint64_t effects_hash)
+static void record_first_apply(struct member *m, uint32_t group, const struct paxos_entry *e,
+                               bool valid, uint64_t effects_hash)
 {
     struct sim *s = m->s;
     struct agreed_log *c = &s->agreement.log[group];
@@ -61,13 +61,13 @@ static void record_first_apply(struct member *m, uint32_t group, const struct pa
                  m->host + 1, group, e->position, e->base.position, e->base.origin, base.position,
                  base.origin, valid ? "valid" : "invalid");
     *log_add_entry(c) = (struct agreed_entry){.base = e->base,
-                                    .last_valid = valid && !config ? id : last,
-                                    .origin_ballot = e->origin,
-                                    .hash = e->hash,
-                                    .effects_hash = effects_hash,
-                                    .size = e->size,
-                                    .kind = e->kind,
-                                    .valid = valid};
+                                              .last_valid = valid && !config ? id : last,
+                                              .origin_ballot = e->origin,
+                                              .hash = e->hash,
+                                              .effects_hash = effects_hash,
+                                              .size = e->size,
+                                              .kind = e->kind,
+                                              .valid = valid};
     if (config && valid) {
         c->config = id;
         SIM_COUNT(s, configs);
@@ -78,13 +78,14 @@ static void record_first_apply(struct member *m, uint32_t group, const struct pa
 }
 
 /* Who was born with a younger configuration passes older ones over. */
-static bool validity_matches(const struct agreed_entry *was, const struct paxos_entry *e, bool valid)
+static bool validity_matches(const struct agreed_entry *was, const struct paxos_entry *e,
+                             bool valid)
 {
     return was->valid == valid || (e->kind == PAXOS_CONFIG && !valid);
 }
 
-static void check_same_entry(struct member *m, uint32_t group, const struct paxos_entry *e, bool valid,
-                       uint64_t effects_hash)
+static void check_same_entry(struct member *m, uint32_t group, const struct paxos_entry *e,
+                             bool valid, uint64_t effects_hash)
 {
     const struct agreed_entry *was = entry_at(&m->s->agreement.log[group], e->position);
     if (was->kind == e->kind && was->origin_ballot == e->origin && was->hash == e->hash &&
@@ -109,7 +110,7 @@ static bool group_is_known(struct member *m, uint32_t group)
 }
 
 void agreement_on_applied(struct member *m, uint32_t group, const struct paxos_entry *e, bool valid,
-                   uint64_t effects_hash)
+                          uint64_t effects_hash)
 {
     struct sim *s = m->s;
     if (!group_is_known(m, group)) return;
@@ -150,7 +151,7 @@ static void log_begin_after_split(struct member *m, uint32_t group, struct paxos
 }
 
 static void check_state(struct member *m, uint32_t group, uint64_t position,
-                     struct paxos_id last_valid)
+                        struct paxos_id last_valid)
 {
     const struct agreed_log *c = &m->s->agreement.log[group];
     m->observed[group].applied = position;
@@ -160,8 +161,8 @@ static void check_state(struct member *m, uint32_t group, uint64_t position,
     sim_fail(m->s, SIM_AGREEMENT,
              "node %u group %u: a state of position %" PRIu64 ", last valid " ID
              "; agreed are %" PRIu64 " to %" PRIu64 ", last valid " ID,
-             m->host + 1, group, position, last_valid.position, last_valid.origin, c->start, c->last,
-             valid_at(c, position).position, valid_at(c, position).origin);
+             m->host + 1, group, position, last_valid.position, last_valid.origin, c->start,
+             c->last, valid_at(c, position).position, valid_at(c, position).origin);
 }
 
 static void count_event(struct sim *s, enum node_replica_event event)
@@ -178,8 +179,8 @@ static void count_event(struct sim *s, enum node_replica_event event)
     }
 }
 
-void agreement_on_replica_event(struct member *m, enum node_replica_event event, uint32_t group, uint16_t replica,
-                   uint64_t position, struct paxos_id last_valid)
+void agreement_on_replica_event(struct member *m, enum node_replica_event event, uint32_t group,
+                                uint16_t replica, uint64_t position, struct paxos_id last_valid)
 {
     struct sim *s = m->s;
     struct agreed_log *c = group < SIM_GROUPS_MAX ? &s->agreement.log[group] : NULL;

@@ -11,7 +11,7 @@ enum bank_outcome { BANK_UNKNOWN, BANK_DONE, BANK_REJECTED };
 
 /* [i]: the transfer of serial number i; and `serial`, which is of what is done as the i-th. */
 struct bank_transfer {
-    uint32_t rank; /* as which it was done; 0: not known */
+    uint32_t rank;   /* as which it was done; 0: not known */
     uint32_t serial; /* of the i-th done; 0: not known */
     uint32_t floor;  /* so many were known to be done when it was sent */
     enum bank_outcome outcome;
@@ -81,12 +81,13 @@ static bool counter_fits(struct bank_checker *j, uint32_t client, int64_t counte
 {
     const struct bank_client_history *t = &j->client[client];
     if (counter < floor)
-        return VIOLATION(j,
-                     "the counter of teller %u is %" PRId64 ", it had been %u before this was sent",
-                     client, counter, floor);
+        return VIOLATION(
+            j, "the counter of teller %u is %" PRId64 ", it had been %u before this was sent",
+            client, counter, floor);
     if (counter > t->sent - t->rejected)
-        return VIOLATION(j, "the counter of teller %u is %" PRId64 ", of %u transfers %u were refused",
-                     client, counter, t->sent, t->rejected);
+        return VIOLATION(j,
+                         "the counter of teller %u is %" PRId64 ", of %u transfers %u were refused",
+                         client, counter, t->sent, t->rejected);
     return true;
 }
 
@@ -100,18 +101,19 @@ static bool record_rank(struct bank_checker *j, uint32_t client, int64_t serial,
     struct bank_transfer *at = &t->transfer[serial];
     if (at->outcome == BANK_REJECTED)
         return VIOLATION(j, "transfer %" PRId64 " of teller %u was refused, and is done", serial,
-                     client);
+                         client);
     if (at->rank && at->rank != number)
         return VIOLATION(j, "transfer %" PRId64 " of teller %u was done twice: as its %u. and %u.",
-                     serial, client, at->rank, number);
+                         serial, client, at->rank, number);
     uint32_t other = t->transfer[number].serial;
     if (other && other != serial)
         return VIOLATION(
             j, "the %u. transfer of teller %u is %" PRId64 ", and was %u: one of them is lost",
             number, client, serial, other);
     if (number <= at->floor)
-        return VIOLATION(j, "transfer %" PRId64 " of teller %u is its %u., and was sent after its %u.",
-                     serial, client, number, at->floor);
+        return VIOLATION(j,
+                         "transfer %" PRId64 " of teller %u is its %u., and was sent after its %u.",
+                         serial, client, number, at->floor);
     at->rank = number;
     t->transfer[number].serial = (uint32_t)serial;
     if (number > t->seen) t->seen = number;
@@ -127,7 +129,7 @@ bool bank_transfer_done(struct bank_checker *j, uint32_t client, uint32_t serial
     uint32_t number = (uint32_t)counter;
     if ((number == 1) != (before == 0))
         return VIOLATION(j, "transfer %u of teller %u is its %u., and found %" PRId64 " before it",
-                     serial, client, number, before);
+                         serial, client, number, before);
     t->transfer[serial].outcome = BANK_DONE;
     return record_rank(j, client, serial, number) &&
            (number == 1 || record_rank(j, client, before, number - 1));
@@ -140,7 +142,8 @@ bool bank_transfer_rejected(struct bank_checker *j, uint32_t client, uint32_t se
     t->transfer[serial].outcome = BANK_REJECTED;
     t->rejected++;
     if (t->transfer[serial].rank)
-        return VIOLATION(j, "transfer %u of teller %u was refused, and had been done", serial, client);
+        return VIOLATION(j, "transfer %u of teller %u was refused, and had been done", serial,
+                         client);
     return counter_fits(j, client, t->seen, 0);
 }
 
@@ -164,12 +167,13 @@ static bool accounts_balance(struct bank_checker *j, const struct bank_view *v)
     for (uint32_t t = 0; t < j->clients; t++)
         counted += (t % 2 ? -(uint64_t)v->counter[t] : (uint64_t)v->counter[t]) * BANK_STEP;
     if (sum)
-        return VIOLATION(j, "an audit finds %" PRId64 " in all accounts together, not 0", (int64_t)sum);
+        return VIOLATION(j, "an audit finds %" PRId64 " in all accounts together, not 0",
+                         (int64_t)sum);
     if (moved != counted)
         return VIOLATION(j,
-                     "an audit finds moves of %" PRId64 " in the accounts, of %" PRId64
-                     " in the counters",
-                     (int64_t)moved, (int64_t)counted);
+                         "an audit finds moves of %" PRId64 " in the accounts, of %" PRId64
+                         " in the counters",
+                         (int64_t)moved, (int64_t)counted);
     return true;
 }
 
@@ -204,16 +208,17 @@ static bool audit_insert(struct bank_checker *j, const struct bank_audit_result 
 bool bank_audit_done(struct bank_checker *j, const struct bank_audit *audit,
                      const struct bank_view *v)
 {
-    struct bank_audit_result s = {.accounts_hash =
-                                  hash64(bytes_of(v->account, j->accounts * sizeof(int64_t)), 0)};
+    struct bank_audit_result s = {
+        .accounts_hash = hash64(bytes_of(v->account, j->accounts * sizeof(int64_t)), 0)};
     if (!accounts_balance(j, v)) return false;
     for (uint32_t t = 0; t < j->clients; t++) {
         if (!counter_fits(j, t, v->counter[t], audit->floor[t])) return false;
         s.counter[t] = (uint32_t)v->counter[t];
         s.total += s.counter[t];
         if (!s.counter[t] && v->last[t])
-            return VIOLATION(j, "an audit finds transfer %" PRId64 " of teller %u, and no count of it",
-                         v->last[t], t);
+            return VIOLATION(j,
+                             "an audit finds transfer %" PRId64 " of teller %u, and no count of it",
+                             v->last[t], t);
         if (s.counter[t] && !record_rank(j, t, v->last[t], s.counter[t])) return false;
     }
     return audit_insert(j, &s);
@@ -263,12 +268,14 @@ uint64_t bank_pair_read_sent(const struct bank_checker *j)
 bool bank_pair_read(struct bank_checker *j, uint64_t since, int64_t a, int64_t b)
 {
     if (a != b) return VIOLATION(j, "of the pair one is %" PRId64 ", the other %" PRId64, a, b);
-    if (a < 0 || a > j->pairs) return VIOLATION(j, "the pair's value %" PRId64 " was never sent", a);
+    if (a < 0 || a > j->pairs)
+        return VIOLATION(j, "the pair's value %" PRId64 " was never sent", a);
     if (a == 0) return since ? VIOLATION(j, "the pair is absent, and had been written") : true;
     struct bank_pair *p = &j->pair[a];
     if (p->rejected) return VIOLATION(j, "the pair's value %" PRId64 " was refused", a);
     if (p->known_at < since)
-        return VIOLATION(j, "the pair's value %" PRId64 " had been overwritten before it was read", a);
+        return VIOLATION(j, "the pair's value %" PRId64 " had been overwritten before it was read",
+                         a);
     pair_known(j, p);
     return true;
 }

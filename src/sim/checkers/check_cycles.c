@@ -169,7 +169,7 @@ static void write_edge(struct check *c, const struct graph_edge *e)
     switch (e->kind) {
     case DEPENDS_WW:
         EXPLAIN(c, "appended %u to k%u before T%u appended %u [ww]", e->before, e->key, e->to,
-            e->value);
+                e->value);
         break;
     case DEPENDS_WR:
         EXPLAIN(c, "appended %u to k%u, which T%u read [wr]", e->value, e->key, e->to);
@@ -205,14 +205,15 @@ static bool is_consistent(const struct check *c, uint32_t txn, const struct cycl
     return true;
 }
 
-static enum cycles_anomaly check_single_read(struct check *c, uint32_t txn, const struct cycles_op *read)
+static enum cycles_anomaly check_single_read(struct check *c, uint32_t txn,
+                                             const struct cycles_op *read)
 {
     c->reads++;
     for (uint32_t i = 0; i < read->count; i++) {
         struct append *a = append_of(c, read->key, read->values[i]);
         if (!a || a->read == c->reads) {
             EXPLAIN(c, "T%u read %u of k%u, %s", txn, read->values[i], read->key,
-                a ? "and again in the same list" : "which nobody appended");
+                    a ? "and again in the same list" : "which nobody appended");
             write_txn(c, txn);
             return a ? CYCLES_DUPLICATE : CYCLES_GARBAGE;
         }
@@ -232,8 +233,8 @@ static enum cycles_anomaly check_aborted(struct check *c, uint32_t txn,
     for (uint32_t i = 0; i < read->count; i++) {
         const struct append *a = append_of(c, read->key, read->values[i]);
         if (c->h->txn[a->txn].outcome != CYCLES_ABORTED) continue;
-        EXPLAIN(c, "T%u read %u of k%u, which T%u appended, and T%u was aborted", txn, a->value, a->key,
-            a->txn, a->txn);
+        EXPLAIN(c, "T%u read %u of k%u, which T%u appended, and T%u was aborted", txn, a->value,
+                a->key, a->txn, a->txn);
         write_txn(c, a->txn);
         write_txn(c, txn);
         return CYCLES_G1A;
@@ -259,7 +260,7 @@ static enum cycles_anomaly check_order(struct check *c, uint32_t txn, const stru
         memcmp(read->values, k->longest->values, read->count * sizeof(uint32_t)) == 0)
         return CYCLES_NONE;
     EXPLAIN(c, "T%u and T%u read k%u, and neither read a prefix of what the other one did", txn,
-        k->longest_by, read->key);
+            k->longest_by, read->key);
     write_txn(c, txn);
     write_txn(c, k->longest_by);
     return CYCLES_ORDER;
@@ -272,8 +273,8 @@ static enum cycles_anomaly check_intermediate(struct check *c, uint32_t txn,
     if (!read->count) return CYCLES_NONE;
     const struct append *a = append_of(c, read->key, read->values[read->count - 1]);
     if (a->txn == txn || a->final) return CYCLES_NONE;
-    EXPLAIN(c, "T%u read k%u after T%u had appended %u to it, and before all that T%u appended", txn,
-        a->key, a->txn, a->value, a->txn);
+    EXPLAIN(c, "T%u read k%u after T%u had appended %u to it, and before all that T%u appended",
+            txn, a->key, a->txn, a->value, a->txn);
     write_txn(c, a->txn);
     write_txn(c, txn);
     return CYCLES_G1B;

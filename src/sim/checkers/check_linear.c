@@ -228,7 +228,7 @@ struct event {
 struct op {
     const struct item *item;
     bool known, no_change; /* idle: known, and its answer says that it changed nothing */
-    uint32_t rank;    /* among the known, or the unknown */
+    uint32_t rank;         /* among the known, or the unknown */
 };
 
 struct frame {
@@ -513,7 +513,7 @@ static enum check_verdict search_run(struct search *s)
 /* ---- verdicts and explanations ---- */
 
 static enum check_verdict check_prefix(const struct item **items, uint32_t count, uint64_t until,
-                                uint64_t budget)
+                                       uint64_t budget)
 {
     struct search s;
     search_init(&s, items, count, until, budget);
@@ -639,7 +639,8 @@ enum check_verdict check_linearizable(const struct check_history *h, uint64_t bu
     qsort(items, h->count, sizeof(struct item *), item_compare);
     for (size_t from = 0, to; from < h->count && worst != CHECK_VIOLATION; from = to) {
         for (to = from; to < h->count && items[to]->key == items[from]->key; to++) continue;
-        enum check_verdict verdict = check_prefix(items + from, (uint32_t)(to - from), UINT64_MAX, budget);
+        enum check_verdict verdict =
+            check_prefix(items + from, (uint32_t)(to - from), UINT64_MAX, budget);
         if (verdict == CHECK_LINEARIZABLE) continue;
         worst = verdict;
         if (!explanation) continue;

@@ -36,7 +36,8 @@ static bool is_merged_away(const struct sim *s, uint32_t group)
 }
 
 /* The newest configuration of a group that anybody ever saw; NULL: none. */
-const struct paxos_config *members_newest_config(const struct sim *s, uint32_t group, uint64_t *position)
+const struct paxos_config *members_newest_config(const struct sim *s, uint32_t group,
+                                                 uint64_t *position)
 {
     const struct replica_observation *best = NULL;
     if (is_merged_away(s, group)) return NULL;
@@ -55,13 +56,15 @@ static bool replica_is_dependable(const struct sim *s, uint32_t group, const str
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct member *m = &s->member[i];
         const struct replica_observation *observed = &m->observed[group];
-        if (m->id == p->node) return observed->seen_replica == p->replica && !observed->installing && !m->behind;
+        if (m->id == p->node)
+            return observed->seen_replica == p->replica && !observed->installing && !m->behind;
     }
     return false;
 }
 
 /* Where a witness votes: can each other voter with data go on without node `id`, with what the
- * witness's log has? Not if it is being copied to, or was given up (docs/concepts/guarantees.md). */
+ * witness's log has? Not if it is being copied to, or was given up (docs/concepts/guarantees.md).
+ */
 static bool witness_suffices(const struct sim *s, uint32_t group, const struct paxos_config *c,
                              uint16_t id)
 {
@@ -76,7 +79,7 @@ static bool witness_suffices(const struct sim *s, uint32_t group, const struct p
 }
 
 static bool config_tolerates_loss(const struct sim *s, uint32_t group, const struct paxos_config *c,
-                        uint16_t id)
+                                  uint16_t id)
 {
     uint32_t voters = 0, lost = 0;
     bool in = false;
@@ -91,8 +94,8 @@ static bool config_tolerates_loss(const struct sim *s, uint32_t group, const str
 
 /* The configuration that a member's replica goes on from: the one that it is at, or, if it is down,
  * that it has on its disk (seed 43000378). False: it has none. */
-static bool effective_config(const struct member *m, uint32_t group, const struct paxos_config *newest,
-                         struct paxos_config *out)
+static bool effective_config(const struct member *m, uint32_t group,
+                             const struct paxos_config *newest, struct paxos_config *out)
 {
     struct node_group_view v;
     bool member = false;
@@ -135,7 +138,8 @@ bool members_may_lose(struct sim *s, const struct member *m)
         if (!c) continue;
         if (!config_tolerates_loss(s, g, c, m->id)) return false;
         for (uint32_t i = 0; i < s->nodes; i++)
-            if (effective_config(&s->member[i], g, c, &at) && !config_tolerates_loss(s, g, &at, m->id))
+            if (effective_config(&s->member[i], g, c, &at) &&
+                !config_tolerates_loss(s, g, &at, m->id))
                 return false;
     }
     return true;
@@ -198,29 +202,30 @@ static bool may_keep_replicas(const struct convergence *t, uint16_t node)
 }
 
 static bool replica_converged(struct convergence *t, const struct ring_group *row,
-                            const struct paxos_member *p)
+                              const struct paxos_member *p)
 {
     struct node_group_view v;
     struct member *m = member_of_id(t->s, p->node);
     const struct agreed_log *c = &t->s->agreement.log[row->id];
     if (!may_keep_replicas(t, p->node))
         return NOT_CONVERGED(t, "group %u is still on node id %u, which is %s", row->id, p->node,
-                         ring_node_state_name(state_of(t, p->node)));
+                             ring_node_state_name(state_of(t, p->node)));
     if (p->role != (is_witness(t, p->node) ? PAXOS_WITNESS : PAXOS_VOTER))
         return NOT_CONVERGED(t, "group %u: the member on node id %u has role %u", row->id, p->node,
-                         p->role);
+                             p->role);
     if (p->role == PAXOS_WITNESS && t->serving >= t->settings.replicas)
         return NOT_CONVERGED(t, "group %u has a witness, and needs none", row->id);
     if (!m || m->damaged) return true; /* lost: it counts as down */
     if (!node_group(m->node, row->id, &v) || v.replica != p->replica || v.installing)
         return NOT_CONVERGED(t, "group %u: node %u has no replica %u of it, or none that is whole",
-                         row->id, m->host + 1, p->replica);
+                             row->id, m->host + 1, p->replica);
     if (v.applied != c->last)
         return NOT_CONVERGED(t, "group %u: node %u has applied %" PRIu64 " of %" PRIu64, row->id,
-                         m->host + 1, v.applied, c->last);
+                             m->host + 1, v.applied, c->last);
     if (v.slot_lo != row->slot_lo || v.slot_hi != row->slot_hi)
-        return NOT_CONVERGED(t, "group %u: node %u has slots [%u, %u), the map says [%u, %u)", row->id,
-                         m->host + 1, v.slot_lo, v.slot_hi, row->slot_lo, row->slot_hi);
+        return NOT_CONVERGED(t, "group %u: node %u has slots [%u, %u), the map says [%u, %u)",
+                             row->id, m->host + 1, v.slot_lo, v.slot_hi, row->slot_lo,
+                             row->slot_hi);
     return true;
 }
 
@@ -233,18 +238,18 @@ static bool group_converged(struct convergence *t, uint32_t g)
     const struct ring_group *r = &row.group;
     if (ring_is_merged_away(r)) return true;
     if (ring_group_is_changing(r))
-        return NOT_CONVERGED(t,
-                         "group %u is in state %u, with %u targets, to split off group %u, to take "
-                         "over %u, or to be (%u, %" PRIu64 ")",
-                         g, r->state, r->target_count, r->split_id, r->merge_id, r->merging,
-                         r->sealed);
+        return NOT_CONVERGED(
+            t,
+            "group %u is in state %u, with %u targets, to split off group %u, to take "
+            "over %u, or to be (%u, %" PRIu64 ")",
+            g, r->state, r->target_count, r->split_id, r->merge_id, r->merging, r->sealed);
     if (!c || r->config_position != position)
         return NOT_CONVERGED(
             t, "group %u: its configuration is of position %" PRIu64 ", the map says %" PRIu64, g,
             position, r->config_position);
     if (t->enough && c->count != t->settings.replicas)
-        return NOT_CONVERGED(t, "group %u has %u members, %u are wanted, %u nodes serve", g, c->count,
-                         t->settings.replicas, t->serving);
+        return NOT_CONVERGED(t, "group %u has %u members, %u are wanted, %u nodes serve", g,
+                             c->count, t->settings.replicas, t->serving);
     for (int i = 0; i < c->count; i++)
         if (!replica_converged(t, r, &c->member[i])) return false;
     t->slots += (uint32_t)(r->slot_hi - r->slot_lo);
@@ -283,7 +288,7 @@ static bool member_converged(struct convergence *t, struct member *m)
         return NOT_CONVERGED(t, "node %u was removed, and is still there", m->host + 1);
     if (state_of(t, m->id) != RING_NODE_SERVING && state_of(t, m->id) != RING_NODE_DRAINING)
         return NOT_CONVERGED(t, "node %u is there, the map says %s", m->host + 1,
-                         ring_node_state_name(state_of(t, m->id)));
+                             ring_node_state_name(state_of(t, m->id)));
     if (!member_store_is_intact(m))
         return NOT_CONVERGED(t, "node %u has something that it cannot read", m->host + 1);
     if (!has_newest_map(t, m)) return false;
@@ -294,7 +299,7 @@ static bool member_converged(struct convergence *t, struct member *m)
         for (int i = 0; c && i < c->count; i++) member |= c->member[i].replica == v.replica;
         if (!member)
             return NOT_CONVERGED(t, "node %u has still replica %u of group %u, which is no member",
-                             m->host + 1, v.replica, g);
+                                 m->host + 1, v.replica, g);
     }
     return true;
 }

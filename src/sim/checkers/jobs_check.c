@@ -182,7 +182,8 @@ bool jobs_expected(const struct jobs_plan *p, const struct jobs_records *r, stru
     }
     while (p->kind != JOBS_TASKS && record_next(&all, &record)) {
         if (bytes_equal(record.type, BYTES("stream"))) continue; /* jobs leave them out */
-        if (p->kind == JOBS_FAILING && record.key.data[0] == (uint8_t)p->failing_letter) return false;
+        if (p->kind == JOBS_FAILING && record.key.data[0] == (uint8_t)p->failing_letter)
+            return false;
         count_record(p, &record, rows);
     }
     return true;

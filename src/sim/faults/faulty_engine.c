@@ -9,7 +9,7 @@ static struct faulty_engine *faulty_engine_of(struct engine *e)
 }
 
 static enum engine_result faulty_engine_get(struct engine *e, struct bytes key, bool block,
-                                   struct buf *value)
+                                            struct buf *value)
 {
     struct faulty_engine *h = faulty_engine_of(e);
     enum engine_result r = h->inner->ops->get(h->inner, key, block, value);
@@ -18,7 +18,7 @@ static enum engine_result faulty_engine_get(struct engine *e, struct bytes key, 
 }
 
 static enum engine_result faulty_engine_get_at(struct engine *e, const struct engine_snapshot *at,
-                                      struct bytes key, struct buf *value)
+                                               struct bytes key, struct buf *value)
 {
     return faulty_engine_of(e)->inner->ops->get_at(faulty_engine_of(e)->inner, at, key, value);
 }
@@ -43,7 +43,7 @@ static struct engine_iter *iter_wrap(struct faulty_engine *h, struct engine_iter
 }
 
 static enum engine_result faulty_engine_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
-                                        bool reverse, bool block, struct engine_iter **out)
+                                                 bool reverse, bool block, struct engine_iter **out)
 {
     struct faulty_engine *h = faulty_engine_of(e);
     struct engine_iter *inner = NULL;
@@ -54,7 +54,8 @@ static enum engine_result faulty_engine_iter_new(struct engine *e, struct bytes 
 }
 
 static enum engine_result faulty_engine_scan_new(struct engine *e, const struct engine_snapshot *at,
-                                        struct bytes lo, struct bytes hi, struct engine_iter **out)
+                                                 struct bytes lo, struct bytes hi,
+                                                 struct engine_iter **out)
 {
     struct faulty_engine *h = faulty_engine_of(e);
     struct engine_iter *inner = NULL;
@@ -74,7 +75,7 @@ static void faulty_engine_snap_free(struct engine *e, struct engine_snapshot *s)
 }
 
 static enum engine_result faulty_engine_iter_next(struct engine_iter *it, struct bytes *key,
-                                         struct bytes *value)
+                                                  struct bytes *value)
 {
     return iter_of(it)->ops->iter_next(iter_of(it)->inner, key, value);
 }
@@ -107,7 +108,8 @@ static int faulty_engine_ingest(struct engine *e, struct engine_source *source)
     struct faulty_engine *h = faulty_engine_of(e);
     if (world_dead(h->s->w, h->m->host)) return -EIO;
     if (h->awaits_reopen) return -EAGAIN;
-    if (h->fail_ppm && prng_chance(&h->s->random, h->fail_ppm)) return faulty_engine_fail_fatally(h, source);
+    if (h->fail_ppm && prng_chance(&h->s->random, h->fail_ppm))
+        return faulty_engine_fail_fatally(h, source);
     if (prng_chance(&h->s->random, h->full_ppm)) {
         SIM_COUNT(h->s, ingest_full);
         return -ENOSPC;
@@ -117,7 +119,7 @@ static int faulty_engine_ingest(struct engine *e, struct engine_source *source)
 }
 
 static uint64_t faulty_engine_scrub(struct engine *e, uint64_t *place, uint64_t rate,
-                           struct engine_damage *damage)
+                                    struct engine_damage *damage)
 {
     return faulty_engine_of(e)->inner->ops->scrub(faulty_engine_of(e)->inner, place, rate, damage);
 }
@@ -168,10 +170,10 @@ static const struct engine_ops faulty_engine_ops = {
 void faulty_engine_open(struct member *m)
 {
     m->engine = (struct faulty_engine){.base.ops = &faulty_engine_ops,
-                            .inner = engine_mem_open(m->disk),
-                            .s = m->s,
-                            .m = m,
-                            .fail_ppm = m->engine.fail_ppm};
+                                       .inner = engine_mem_open(m->disk),
+                                       .s = m->s,
+                                       .m = m,
+                                       .fail_ppm = m->engine.fail_ppm};
     m->config.engine = &m->engine.base;
 }
 

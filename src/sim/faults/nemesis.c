@@ -106,7 +106,8 @@ static void restart(struct task *t)
     disk->error_ppm = 0;
     disk->crash_in_write_ppm = 0;
     m->engine.fail_ppm = 0;
-    if (!s->faults_ended && n->schedule[FAULT_STORE_ERROR].mean_ns && draw(n, 0, 3) == 0) arm_store_failure(n, m);
+    if (!s->faults_ended && n->schedule[FAULT_STORE_ERROR].mean_ns && draw(n, 0, 3) == 0)
+        arm_store_failure(n, m);
     if (!s->faults_ended && n->schedule[FAULT_CRASH_IN_RECOVERY].mean_ns && draw(n, 0, 3) == 0) {
         disk->crash_in_write_ppm = (uint32_t)draw(n, 1, 500000);
         nemesis_after(n, draw_ms(n, 0, 400), write_crashes_end, m->host, 0, 0);
@@ -121,7 +122,8 @@ static void restart(struct task *t)
         m->state = MEMBER_LOST;
         return;
     } else if (!disk_is_full(m)) {
-        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u does not start: %s", m->host + 1, m->exit_message);
+        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u does not start: %s", m->host + 1,
+                 m->exit_message);
         return;
     }
     nemesis_restart(n, m, draw_ms(n, 1, 300));
@@ -600,8 +602,8 @@ static void inject_store_corruption(struct nemesis *n)
     if (!m || !engine_mem_corrupt(m->disk, bytes_of(lo, 2), bytes_of(hi, 2))) return;
     SIM_COUNT(n->s, rot);
     m->store_corrupt = true;
-    nemesis_after(n, draw(n, 0, 1) ? draw_ms(n, 0, 500) : draw_ms(n, 2000, 8000), scrub_until_intact, m->host,
-                  0, 0);
+    nemesis_after(n, draw(n, 0, 1) ? draw_ms(n, 0, 500) : draw_ms(n, 2000, 8000),
+                  scrub_until_intact, m->host, 0, 0);
 }
 
 static void inject_damage(struct nemesis *n)
@@ -610,8 +612,8 @@ static void inject_damage(struct nemesis *n)
     struct member *m = nemesis_victim(n);
     if (!m) return;
     member_kill(m, WORLD_POWER);
-    if (world_damage(n->s->w, m->host, (enum world_damage)draw(n, 0, WORLD_DAMAGES - 1), description,
-                     sizeof description)) {
+    if (world_damage(n->s->w, m->host, (enum world_damage)draw(n, 0, WORLD_DAMAGES - 1),
+                     description, sizeof description)) {
         SIM_COUNT(n->s, damage);
         n->s->lost_ids |= 1ull << m->id;
         m->damaged = true;
@@ -626,7 +628,8 @@ static void try_disk_rollback(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *m = &n->s->member[t->a];
-    bool may = !n->s->faults_ended && member_may_roll_back(m) && !m->damaged && members_may_lose(n->s, m);
+    bool may =
+        !n->s->faults_ended && member_may_roll_back(m) && !m->damaged && members_may_lose(n->s, m);
     if (!may && t->b && !n->s->faults_ended) {
         nemesis_after(n, draw_ms(n, 100, 500), try_disk_rollback, t->a, t->b - 1, 0);
         return;
@@ -713,7 +716,8 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_CRASH] = {"crash", FAMILY_CRASH, 600000, 3000, 1, inject_crash},
     [FAULT_CRASH_ALL] = {"crash-all", FAMILY_CRASH, 250000, 7000, 1, inject_crash_all},
     [FAULT_POWER] = {"power", FAMILY_CRASH, 300000, 5000, 1, inject_power},
-    [FAULT_CRASH_IN_RECOVERY] = {"recovery", FAMILY_CRASH, 300000, 5000, 1, inject_crash_in_recovery},
+    [FAULT_CRASH_IN_RECOVERY] = {"recovery", FAMILY_CRASH, 300000, 5000, 1,
+                                 inject_crash_in_recovery},
     [FAULT_STOP] = {"stop", FAMILY_CRASH, 200000, 6000, 1, inject_stop},
     [FAULT_PAUSE] = {"pause", FAMILY_CLOCK, 400000, 1500, 1, inject_pause},
     [FAULT_PAUSE_LONG] = {"pause-long", FAMILY_CLOCK, 400000, 2500, 1, inject_pause_long},
@@ -741,7 +745,8 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_DISK_ROLLBACK] = {"set-back", FAMILY_DISK, 350000, 3000, 3, inject_disk_rollback},
     [FAULT_JOIN] = {"join", FAMILY_MEMBERSHIP, 800000, 3000, 1, inject_join},
     [FAULT_WIPE] = {"wipe", FAMILY_MEMBERSHIP, 400000, 6000, 1, inject_wipe},
-    [FAULT_REPLACE_LOST_NODE] = {"repair", FAMILY_MEMBERSHIP, 700000, 2000, 1, inject_replace_lost_node},
+    [FAULT_REPLACE_LOST_NODE] = {"repair", FAMILY_MEMBERSHIP, 700000, 2000, 1,
+                                 inject_replace_lost_node},
     [FAULT_LONG_OUTAGE] = {"missed", FAMILY_MEMBERSHIP, 400000, 6000, 1, inject_long_outage},
     [FAULT_LAST_COPY] = {"last-copy", FAMILY_MEMBERSHIP, 500000, 5000, 3, inject_last_copy},
     [FAULT_STORE_ERROR] = {"store-error", FAMILY_DISK, 300000, 4000, 1, inject_store_error},
@@ -816,7 +821,8 @@ void nemesis_start(struct nemesis *n)
     set_background_faults(n);
     for (uint32_t f = 0; f < FAULTS; f++)
         if (n->schedule[f].mean_ns)
-            world_after(n->s->w, draw(n, 1, 2 * n->schedule[f].mean_ns), schedule_fire, &n->schedule[f]);
+            world_after(n->s->w, draw(n, 1, 2 * n->schedule[f].mean_ns), schedule_fire,
+                        &n->schedule[f]);
     if (mode_allows(n->s->options.mode, FAMILY_CLOCK))
         for (uint32_t i = 0; i < n->s->nodes; i++) inject_clock_drift(n);
 }
@@ -847,7 +853,8 @@ static void retry_stuck_joins(struct task *t)
     struct nemesis *n = t->n;
     for (uint32_t i = 0; i < n->s->nodes; i++) {
         struct member *m = &n->s->member[i];
-        if (m->state != MEMBER_UP || !m->config.join || node_id(m->node) || !join_target_is_unusable(m))
+        if (m->state != MEMBER_UP || !m->config.join || node_id(m->node) ||
+            !join_target_is_unusable(m))
             continue;
         member_kill(m, WORLD_EXIT);
         nemesis_restart(n, m, 0);

@@ -66,9 +66,9 @@ struct stale_log_scenario {
     bool active;
     bool laggard_is_learner; /* the sleeper is a learner */
     uint32_t group, leader, laggard;
-    uint32_t final_partition;   /* a bit per host: who is together in the end */
-    uint64_t chosen; /* by the leader, when it was cut off */
-    uint64_t first;  /* in the log of who leads since */
+    uint32_t final_partition; /* a bit per host: who is together in the end */
+    uint64_t chosen;          /* by the leader, when it was cut off */
+    uint64_t first;           /* in the log of who leads since */
 };
 
 struct nemesis {
@@ -77,7 +77,7 @@ struct nemesis {
     struct list tasks;
     struct fault_schedule schedule[FAULTS];
     uint32_t block_count[WORLD_HOSTS_MAX][WORLD_HOSTS_MAX]; /* how many faults block this link */
-    bool restart[SIM_NODES_MAX];                     /* a restart is under way */
+    bool restart[SIM_NODES_MAX];                            /* a restart is under way */
     struct stale_log_scenario stale;
 };
 

@@ -9,9 +9,9 @@
 #include <stdarg.h>
 #include <string.h>
 
-#define REQUEST_TIMEOUT   (4 * SECOND)
+#define REQUEST_TIMEOUT  (4 * SECOND)
 #define SPLIT_GROUPS_MAX 24 /* with more groups it splits none */
-#define ARGS_MAX  8
+#define ARGS_MAX         8
 
 enum verb {
     VERB_DRAIN,
@@ -91,7 +91,8 @@ static uint16_t pick_node_to_remove(struct operator* o)
     return pick_node(o, draw(o, 0, 1) ? RING_NODE_DRAINING : RING_NODE_DOWN);
 }
 
-static void send_command(struct operator* o, const char *format, ...) __attribute__((format(printf, 2, 3)));
+static void send_command(struct operator* o, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 
 /* The words of `format`, separated by blanks, as one command. */
 static void send_command(struct operator* o, const char *format, ...)
@@ -137,7 +138,7 @@ static void send_node_command(struct operator* o, enum verb verb)
     default:
         SIM_COUNT(o->s, weights);
         send_command(o, "SYNOD NODE CAPACITY %u %u", pick_node(o, RING_NODE_SERVING),
-            (unsigned)draw(o, 20, 400));
+                     (unsigned)draw(o, 20, 400));
         break;
     }
 }
@@ -155,7 +156,7 @@ static void send_group_command(struct operator* o, enum verb verb)
     case VERB_MOVE:
         SIM_COUNT(o->s, moves);
         send_command(o, "SYNOD GROUP MOVE %u %u %u", group, pick_member(o, group),
-            pick_node(o, RING_NODE_SERVING));
+                     pick_node(o, RING_NODE_SERVING));
         break;
     case VERB_MERGE:
         SIM_COUNT(o->s, merges_asked);
@@ -182,12 +183,15 @@ static void send_setting(struct operator* o)
     switch (draw(o, 0, 4)) {
     case 0: send_command(o, "SYNOD SET moves-max %u", (unsigned)draw(o, 0, 8)); break;
     case 1:
-        send_command(o, "SYNOD SET split-keys %u", (unsigned)(draw(o, 0, 1) ? draw(o, 20, 200) : 0));
+        send_command(o, "SYNOD SET split-keys %u",
+                     (unsigned)(draw(o, 0, 1) ? draw(o, 20, 200) : 0));
         break;
     case 2:
         send_command(o, "SYNOD SET merge-keys %u", (unsigned)(draw(o, 0, 1) ? draw(o, 5, 100) : 0));
         break;
-    case 3: send_command(o, "SYNOD SET grace-ms %u", (unsigned)draw(o, 1000, SIM_GRACE_SHORT)); break;
+    case 3:
+        send_command(o, "SYNOD SET grace-ms %u", (unsigned)draw(o, 1000, SIM_GRACE_SHORT));
+        break;
     default: /* fewer than three would leave nothing to lose */
         send_command(o, "SYNOD SET replicas %u", o->s->initial_nodes == 5 && draw(o, 0, 1) ? 5 : 3);
         break;
@@ -259,8 +263,9 @@ static void handle_reply(struct operator* o, struct bytes raw)
         o->switch_node = s->faults_ended;
         return;
     }
-    sim_fail(s, SIM_PROTOCOL, "the operator got a strange reply to %s from node %u: %.*s", o->command,
-             o->host + 1, (int)(raw.size < 200 ? raw.size : 200), (const char *)raw.data);
+    sim_fail(s, SIM_PROTOCOL, "the operator got a strange reply to %s from node %u: %.*s",
+             o->command, o->host + 1, (int)(raw.size < 200 ? raw.size : 200),
+             (const char *)raw.data);
 }
 
 /* ---- the connection ---- */

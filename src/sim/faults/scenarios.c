@@ -39,8 +39,10 @@ void inject_lease_amnesia(struct nemesis *n)
     nemesis_after(n, at, restart_supporter, supporter, 0, 0);
     if (draw(n, 0, 1)) { /* and is not there to remind it */
         uint64_t rest = time > at ? time - at : 1;
-        nemesis_after(n, at, block_link_later, leader->host, supporter, (uint32_t)(rest / MICROSECOND));
-        nemesis_after(n, at, block_link_later, supporter, leader->host, (uint32_t)(rest / MICROSECOND));
+        nemesis_after(n, at, block_link_later, leader->host, supporter,
+                      (uint32_t)(rest / MICROSECOND));
+        nemesis_after(n, at, block_link_later, supporter, leader->host,
+                      (uint32_t)(rest / MICROSECOND));
     }
 }
 
@@ -81,8 +83,8 @@ static void power_loss_with_format(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *forgets = &n->s->member[t->a];
-    if (n->s->faults_ended || forgets->state != MEMBER_UP || forgets->config.join || forgets->damaged ||
-        !members_may_lose(n->s, forgets))
+    if (n->s->faults_ended || forgets->state != MEMBER_UP || forgets->config.join ||
+        forgets->damaged || !members_may_lose(n->s, forgets))
         return;
     format(n, forgets);
     nemesis_restart(n, forgets, draw_ms(n, 1, 50));
@@ -123,7 +125,7 @@ void inject_format(struct nemesis *n)
 
 /* These hosts and the others are apart: nothing goes either way. */
 static void for_each_crossing_link(struct nemesis *n, uint32_t hosts,
-                    void (*each)(struct nemesis *, uint32_t, uint32_t))
+                                   void (*each)(struct nemesis *, uint32_t, uint32_t))
 {
     for (uint32_t i = 0; i < n->s->nodes; i++)
         for (uint32_t j = 0; j < n->s->nodes; j++)
@@ -161,7 +163,8 @@ static uint32_t pick_extra_voter(struct nemesis *n, const struct node_group_view
     struct node_group_view its;
     for (int i = 0; i < v->config.count && f->laggard_is_learner; i++) {
         uint32_t host = host_of(n, f->group, &v->config.member[i], &its);
-        if (host == UINT32_MAX || host == f->leader || host == f->laggard || its.is_leader) continue;
+        if (host == UINT32_MAX || host == f->leader || host == f->laggard || its.is_leader)
+            continue;
         return host;
     }
     return f->leader;
@@ -254,8 +257,11 @@ static bool stale_choose_roles(struct nemesis *n, uint32_t group, uint32_t leade
         bool learns = v.config.member[i].role == PAXOS_LEARNER;
         uint32_t host = host_of(n, group, &v.config.member[i], &its);
         if (host == leader || host == UINT32_MAX || up - 1 - !learns <= voters / 2) continue;
-        n->stale = (struct stale_log_scenario){
-            .active = true, .laggard_is_learner = learns, .group = group, .leader = leader, .laggard = host};
+        n->stale = (struct stale_log_scenario){.active = true,
+                                               .laggard_is_learner = learns,
+                                               .group = group,
+                                               .leader = leader,
+                                               .laggard = host};
         return true;
     }
     return false;
@@ -269,7 +275,8 @@ static void stale_begins(struct task *t)
     bool roles_chosen = false;
     if (s->faults_ended || n->stale.active) return;
     for (uint32_t g = 0; g < s->groups && !roles_chosen; g++)
-        for (uint32_t i = 0; i < s->nodes && !roles_chosen; i++) roles_chosen = stale_choose_roles(n, g, i);
+        for (uint32_t i = 0; i < s->nodes && !roles_chosen; i++)
+            roles_chosen = stale_choose_roles(n, g, i);
     if (roles_chosen) {
         SIM_COUNT(s, stale_log);
         for_each_crossing_link(n, 1u << n->stale.laggard, nemesis_block_link);
@@ -296,7 +303,8 @@ static void last_copy_lost(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *m = &n->s->member[t->a];
-    if (n->s->faults_ended || m->state != MEMBER_UP || m->damaged || !members_may_lose(n->s, m)) return;
+    if (n->s->faults_ended || m->state != MEMBER_UP || m->damaged || !members_may_lose(n->s, m))
+        return;
     SIM_COUNT(n->s, last_copies);
     member_kill(m, WORLD_POWER);
     member_wipe(m);
@@ -307,7 +315,8 @@ static void last_copy_lost(struct task *t)
 static bool pick_data_members(struct nemesis *n, struct member **first, struct member **second)
 {
     struct sim *s = n->s;
-    const struct paxos_config *c = members_newest_config(s, (uint32_t)draw(n, 0, s->groups - 1), NULL);
+    const struct paxos_config *c =
+        members_newest_config(s, (uint32_t)draw(n, 0, s->groups - 1), NULL);
     uint16_t data[2] = {0};
     bool witness = false;
     for (int i = 0; c && i < c->count; i++) {

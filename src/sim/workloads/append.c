@@ -15,7 +15,7 @@ _Static_assert(OPS_MAX + 2 <= SIM_CLIENT_COMMANDS_MAX && OPS_MAX <= READS_MAX, "
 
 enum request_kind { REQ_TRANSACTION, REQ_READS, REQ_APPEND, REQ_READ, REQ_LAST_READS };
 static const char *const request_names[] = {"a transaction on lists", "lists by MGET", "an append",
-                                        "a list", "the last state of lists"};
+                                            "a list", "the last state of lists"};
 
 struct list_client {
     enum request_kind kind;
@@ -24,7 +24,7 @@ struct list_client {
     uint64_t call;
     char age[24]; /* for BEGIN RETRY, as the last TXNABORT named it; or empty */
 
-    bool progress_required;                /* it must get a transaction done */
+    bool progress_required;                    /* it must get a transaction done */
     uint32_t final_first_key, final_key_count; /* keys whose last state it is to read */
 };
 
@@ -43,8 +43,8 @@ struct append_workload {
     uint32_t value; /* the last one that was appended */
     uint64_t time;  /* counts what is sent and answered */
     struct cycles_history *history;
-    struct buf values; /* of the reads in one answer */
-    uint32_t final_keys_assigned;    /* so many keys' last state somebody is to read */
+    struct buf values;            /* of the reads in one answer */
+    uint32_t final_keys_assigned; /* so many keys' last state somebody is to read */
     bool quiet, final_reads;
     bool uses_redis_lists; /* they are lists of Redis; else strings, to which is appended */
 };
@@ -138,7 +138,8 @@ static bool assign_final_keys(struct append_workload *a, struct list_client *t)
 {
     if (t->final_key_count) return true;
     t->final_first_key = a->final_keys_assigned;
-    t->final_key_count = a->keys - a->final_keys_assigned < READS_MAX ? a->keys - a->final_keys_assigned : READS_MAX;
+    t->final_key_count =
+        a->keys - a->final_keys_assigned < READS_MAX ? a->keys - a->final_keys_assigned : READS_MAX;
     a->final_keys_assigned += t->final_key_count;
     return t->final_key_count;
 }
@@ -255,7 +256,8 @@ static void note_age(struct list_client *t, struct bytes error)
 {
     static const char advice[] = "BEGIN RETRY ";
     size_t digits = 0, at = 0;
-    while (at < error.size && !bytes_starts_with(bytes_of(error.data + at, error.size - at), advice))
+    while (at < error.size &&
+           !bytes_starts_with(bytes_of(error.data + at, error.size - at), advice))
         at++;
     for (at += sizeof advice - 1;
          at < error.size && error.data[at] != ' ' && digits + 1 < sizeof t->age; at++)
@@ -298,7 +300,7 @@ void append_check_history(struct append_workload *a)
 /* ---- life ---- */
 
 static const struct client_ops ops_table = {"scribe", 'L', next_request, on_result,
-                                                 .any_database = true};
+                                            .any_database = true};
 
 struct append_workload *append_new(struct sim *s)
 {
@@ -352,9 +354,12 @@ bool append_made_progress(const struct append_workload *a, char *missing, size_t
     for (uint32_t i = 0; a && i < a->pool.count; i++) {
         const struct list_client *t = &a->client[i];
         bool in_flight = a->pool.client[i].request_name; /* others may have read what it appends */
-        if (!t->progress_required && !(a->final_reads && (in_flight || t->final_key_count || a->final_keys_assigned < a->keys))) continue;
+        if (!t->progress_required && !(a->final_reads && (in_flight || t->final_key_count ||
+                                                          a->final_keys_assigned < a->keys)))
+            continue;
         snprintf(missing, size, "scribe %u got no answer to %s %s", i,
-                 request_names[t->progress_required ? REQ_TRANSACTION : REQ_LAST_READS], a->pool.client[i].last_error);
+                 request_names[t->progress_required ? REQ_TRANSACTION : REQ_LAST_READS],
+                 a->pool.client[i].last_error);
         return false;
     }
     return true;

@@ -1,6 +1,7 @@
 /* The lists: scribes, callers whose transactions append to lists in all groups and read them. What
- * they were told is a history for sim/checkers/check_cycles.h, which is judged when the run is over; a
- * failure is SIM_ISOLATION. A quarter of the seeds have them, whether or not there is a bank.
+ * they were told is a history for sim/checkers/check_cycles.h, which is judged when the run is
+ * over; a failure is SIM_ISOLATION. A quarter of the seeds have them, whether or not there is a
+ * bank.
  *
  * Two of five transactions are opened by BEGIN, so each operation is answered before the next.
  *
@@ -19,9 +20,10 @@ struct append_workload;
 /* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
  * functions below. */
 struct append_workload *append_new(struct sim *s);
-void append_free(struct append_workload *a);         /* after workload_free */
-void append_require_progress(struct append_workload *a);       /* each scribe must get one transaction done */
-void append_stop_requests(struct append_workload *a);        /* no new requests */
+void append_free(struct append_workload *a); /* after workload_free */
+void append_require_progress(
+    struct append_workload *a); /* each scribe must get one transaction done */
+void append_stop_requests(struct append_workload *a);       /* no new requests */
 void append_require_final_reads(struct append_workload *a); /* of every list that there ever was */
 bool append_made_progress(const struct append_workload *a, char *missing, size_t size);
 void append_check_history(struct append_workload *a);

@@ -19,7 +19,7 @@ enum request_kind {
     REQ_PAIR_READ,
 };
 static const char *const request_names[] = {"a transfer", "an audit", "an audit in MULTI",
-                                        "a write of the pair", "a read of the pair"};
+                                            "a write of the pair", "a read of the pair"};
 
 /* What a teller asks, and of what the judge told when it was sent. */
 struct bank_client {
@@ -170,8 +170,8 @@ static bool next_request(void *ctx, struct sim_client *c)
 static void report_verdict(struct bank *b, struct sim_client *c, bool right)
 {
     if (!right)
-        sim_fail(b->pool.s, SIM_ATOMICITY, "teller %u asked node %u for %s: %s", c->id,
-                 c->node + 1, c->request_name, b->checker.why);
+        sim_fail(b->pool.s, SIM_ATOMICITY, "teller %u asked node %u for %s: %s", c->id, c->node + 1,
+                 c->request_name, b->checker.why);
 }
 
 static void on_rejected(struct bank *b, struct sim_client *c)
@@ -203,7 +203,8 @@ static bool parse_values(const struct bank_client *t, struct bytes raw, int64_t 
     return true;
 }
 
-static bool check_audit(struct bank *b, const struct bank_client *t, const int64_t value[VALUES_MAX])
+static bool check_audit(struct bank *b, const struct bank_client *t,
+                        const int64_t value[VALUES_MAX])
 {
     struct bank_view view = {0};
     for (uint32_t i = 0; i < t->values; i++) *audit_value(b, &view, i) = value[i];
@@ -270,7 +271,8 @@ static const struct client_ops ops_table = {"teller", 'B', next_request, on_resu
 static void keys_choose(struct bank *b)
 {
     uint32_t clients = b->pool.count;
-    for (uint32_t i = 0; i < b->accounts; i++) sim_key_in_range(b->account[i], "acct", i, b->accounts);
+    for (uint32_t i = 0; i < b->accounts; i++)
+        sim_key_in_range(b->account[i], "acct", i, b->accounts);
     for (uint32_t i = 0; i < clients; i++) {
         sim_key_in_range(b->counter[i], "teller", i, clients);
         sim_key_in_range(b->last[i], "last", clients - 1 - i, clients);
@@ -370,7 +372,8 @@ static bool take_once(bool *found, int64_t *to, struct bytes value)
     return !before;
 }
 
-bool bank_snapshot_add(const struct bank *b, struct bank_snapshot_check *c, struct bytes key, struct bytes value)
+bool bank_snapshot_add(const struct bank *b, struct bank_snapshot_check *c, struct bytes key,
+                       struct bytes value)
 {
     uint32_t values = b ? b->accounts + 2 * b->pool.count : 0;
     for (uint32_t i = 0; i < values; i++)

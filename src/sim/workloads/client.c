@@ -72,10 +72,10 @@ static void sim_client_send(struct sim_client *c)
 static bool is_rejection(struct bytes text)
 {
     static const char *const prefixes[] = {"TRYAGAIN",         "CLUSTERDOWN", "OOM",
-                                        "LOADING",          "BUSY",        "MASTERDOWN",
-                                        "READONLY",         "INUSE",       "TXNABORT",
-                                        "EXECABORT",        "NOSNAPSHOT",  "ERR there are 32",
-                                        "ERR there are 16", "IOERR",       "ERR RETRY"};
+                                           "LOADING",          "BUSY",        "MASTERDOWN",
+                                           "READONLY",         "INUSE",       "TXNABORT",
+                                           "EXECABORT",        "NOSNAPSHOT",  "ERR there are 32",
+                                           "ERR there are 16", "IOERR",       "ERR RETRY"};
     for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
     return false;
@@ -99,13 +99,15 @@ static void sim_client_ended(struct sim_client *c, enum request_outcome how, str
 static void sim_client_no_reply(struct sim_client *c)
 {
     if (!c->request_name) return;
-    sim_client_ended(c, c->sent < c->commands ? OUTCOME_REJECTED : OUTCOME_UNKNOWN, (struct bytes){0});
+    sim_client_ended(c, c->sent < c->commands ? OUTCOME_REJECTED : OUTCOME_UNKNOWN,
+                     (struct bytes){0});
 }
 
 static void sim_client_note_error(struct sim_client *c, struct bytes text)
 {
     if (!c->first_error[0])
-        snprintf(c->first_error, sizeof c->first_error, "%.*s", (int)text.size, (const char *)text.data);
+        snprintf(c->first_error, sizeof c->first_error, "%.*s", (int)text.size,
+                 (const char *)text.data);
 }
 
 /* The last reply is an error. */
@@ -117,7 +119,8 @@ static void sim_client_failed(struct sim_client *c, struct bytes text)
     world_log(pool->s->w, pool->s->clients_host, "%s %u, node %u: %s: %s", pool->ops->label, c->id,
               c->node + 1, c->request_name, c->first_error);
     c->next_at = io_now(pool->io) + client_pool_draw(pool, 5, 80) * MILLISECOND;
-    c->switch_node |= pool->s->faults_ended && bytes_starts_with(bytes_str(c->first_error), "CLUSTERDOWN this");
+    c->switch_node |=
+        pool->s->faults_ended && bytes_starts_with(bytes_str(c->first_error), "CLUSTERDOWN this");
     if (bytes_starts_with(text, "UNKNOWN"))
         sim_client_no_reply(c);
     else
@@ -327,9 +330,10 @@ void client_pool_start(struct client_pool *pool, struct sim *s)
         pool->db = (uint32_t)(hash_mix(s->options.seed + pool->ops->hash_tag) % 3);
     pool->io = world_io(s->w, s->clients_host);
     pool->think_ns = client_pool_draw(pool, 2, 60) * MILLISECOND;
-    pool->timeout_ns =
-        timeouts_ms[client_pool_draw(pool, 0, 3)] * MILLISECOND + 10 * s->latency_ns + 5 * s->write_ns;
-    pool->step_ppm = client_pool_draw(pool, 0, 1) ? (uint32_t)client_pool_draw(pool, 0, 1000000) : 0;
+    pool->timeout_ns = timeouts_ms[client_pool_draw(pool, 0, 3)] * MILLISECOND +
+                       10 * s->latency_ns + 5 * s->write_ns;
+    pool->step_ppm =
+        client_pool_draw(pool, 0, 1) ? (uint32_t)client_pool_draw(pool, 0, 1000000) : 0;
     for (uint32_t i = 0; i < pool->count; i++) {
         pool->client[i].pool = pool;
         pool->client[i].id = i;

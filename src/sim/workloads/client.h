@@ -9,14 +9,14 @@
 #include "base/prng.h"
 #include "sim/members.h"
 
-#define POOL_CLIENTS_MAX         5
+#define POOL_CLIENTS_MAX        5
 #define SIM_CLIENT_COMMANDS_MAX 24 /* MULTI, ..., EXEC */
-#define SIM_KEY_MAX      24
+#define SIM_KEY_MAX             24
 
 enum request_outcome {
     OUTCOME_DONE,
     OUTCOME_REJECTED, /* nothing of it was done, or ever will be */
-    OUTCOME_UNKNOWN, /* no answer, or one that does not tell */
+    OUTCOME_UNKNOWN,  /* no answer, or one that does not tell */
 };
 
 struct client_pool;
@@ -26,28 +26,28 @@ struct sim_client {
     uint32_t id, node;
     struct io_conn *conn;
     bool open;
-    uint32_t connection_count;    /* connections that it had */
-    bool switch_node;       /* this node is of no use: another one is asked */
-    uint64_t next_at;  /* when to ask again, or to connect */
-    uint64_t sent_at; /* something that is not answered yet */
+    uint32_t connection_count; /* connections that it had */
+    bool switch_node;          /* this node is of no use: another one is asked */
+    uint64_t next_at;          /* when to ask again, or to connect */
+    uint64_t sent_at;          /* something that is not answered yet */
     const char *request_name;  /* what; NULL: nothing */
     struct buf text;
     size_t end[SIM_CLIENT_COMMANDS_MAX]; /* of each command, in `text` */
     uint32_t commands, sent, replies_received;
     bool step_by_step; /* each command is sent when the one before is answered */
-    bool interactive;       /* from BEGIN to COMMIT: each is answered, in `replies` */
+    bool interactive;  /* from BEGIN to COMMIT: each is answered, in `replies` */
     struct buf replies;
     /* An opened one sends nothing for pause_ns after this many answers; 0: no pause. */
     uint32_t pause_after;
     uint64_t pause_ns;
-    uint64_t resume_at; /* of a pause that is under way; 0: none is */
-    char first_error[80];   /* of what is asked: the first */
-    char last_error[80];      /* the last refusal */
+    uint64_t resume_at;   /* of a pause that is under way; 0: none is */
+    char first_error[80]; /* of what is asked: the first */
+    char last_error[80];  /* the last refusal */
 };
 
 struct client_ops {
     const char *label; /* of a caller: "teller" */
-    uint64_t hash_tag;    /* the kind of the notes in the run's hash */
+    uint64_t hash_tag; /* the kind of the notes in the run's hash */
     /* Something new is to be asked: caller_begin, then caller_put. False: nothing. */
     bool (*next_request)(void *ctx, struct sim_client *c);
     /* It ended so. DONE: `whole` is the last command's reply, and no error; or an array of the
@@ -77,8 +77,9 @@ struct client_pool {
 /* `all` has its owner, ctx, random and count, and is not moved afterwards. Draws how they behave.
  * After workload_new, which boots the host. */
 void client_pool_start(struct client_pool *pool, struct sim *s);
-void client_pool_deinit(struct client_pool *pool);    /* after workload_free */
-void client_pool_extend_timeout(struct client_pool *pool); /* from now on they wait for what they are told */
+void client_pool_deinit(struct client_pool *pool); /* after workload_free */
+void client_pool_extend_timeout(
+    struct client_pool *pool); /* from now on they wait for what they are told */
 uint64_t client_pool_draw(struct client_pool *pool, uint64_t min, uint64_t max);
 
 void sim_client_begin(struct sim_client *c, const char *request_name);

@@ -13,15 +13,25 @@
 
 #define READS_MAX 40 /* tries at one split */
 
-enum request_kind { REQ_CREATE, REQ_SPLITS, REQ_SCAN, REQ_DROP, REQ_ADD, REQ_FOLLOW, REQ_READ, REQ_COPY };
-static const char *const request_names[] = {"a snapshot", "its splits", "a part of it", "it to go",
-                                        "x, and one", "y, after x", "what x is",    "z, as x is"};
+enum request_kind {
+    REQ_CREATE,
+    REQ_SPLITS,
+    REQ_SCAN,
+    REQ_DROP,
+    REQ_ADD,
+    REQ_FOLLOW,
+    REQ_READ,
+    REQ_COPY
+};
+static const char *const request_names[] = {"a snapshot", "its splits", "a part of it",
+                                            "it to go",   "x, and one", "y, after x",
+                                            "what x is",  "z, as x is"};
 
 /* Of a chain, as far as is known. */
 struct causal_chain {
     char x[SIM_KEY_MAX], y[SIM_KEY_MAX], z[SIM_KEY_MAX];
     int64_t x_acked, x_sent; /* the least and the most that x can be */
-    int64_t next_y, next_z; /* y is to become so, z; 0: nothing */
+    int64_t next_y, next_z;  /* y is to become so, z; 0: nothing */
     uint8_t kind;
 };
 
@@ -65,14 +75,17 @@ static void put_create(struct snapshot_workload *k, struct sim_client *c)
     sim_client_put_end(c);
 }
 
-static void put_subcommand(struct snapshot_workload *k, struct sim_client *c, const char *subcommand)
+static void put_subcommand(struct snapshot_workload *k, struct sim_client *c,
+                           const char *subcommand)
 {
     sim_client_put_head(c, k->next == REQ_DROP ? 3 : k->next == REQ_SPLITS ? 4 : 8);
-    sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, subcommand), sim_client_put_arg(c, k->id);
+    sim_client_put_arg(c, "SNAPSHOT"), sim_client_put_arg(c, subcommand),
+        sim_client_put_arg(c, k->id);
     if (k->next == REQ_SPLITS) sim_client_put_arg(c, "9");
     if (k->next == REQ_SCAN) {
         sim_client_put_arg(c, k->split[k->at]), sim_client_put_arg(c, k->cursor);
-        sim_client_put_arg(c, "COUNT"), sim_client_put_arg(c, "50"), sim_client_put_arg(c, "WITHVALUES");
+        sim_client_put_arg(c, "COUNT"), sim_client_put_arg(c, "50"),
+            sim_client_put_arg(c, "WITHVALUES");
     }
     sim_client_put_end(c);
 }
@@ -171,7 +184,8 @@ static void take_record(struct snapshot_workload *k, struct bytes key, struct by
         if (text_is(key, h->y)) (void)take_number(k, &k->found[i].y, value);
         if (text_is(key, h->z)) (void)take_number(k, &k->found[i].z, value);
     }
-    if (!bank_snapshot_add(k->pool.s->bank, k->bank, key, value)) report_violation(k, "a key is in it twice");
+    if (!bank_snapshot_add(k->pool.s->bank, k->bank, key, value))
+        report_violation(k, "a key is in it twice");
 }
 
 /* [cursor, [key, type, value, ...]]. False: it is not that. */
@@ -215,7 +229,8 @@ static bool take_created(struct snapshot_workload *k, struct bytes raw)
     return true;
 }
 
-static void snapshot_request_done(struct snapshot_workload *k, struct sim_client *c, struct bytes raw)
+static void snapshot_request_done(struct snapshot_workload *k, struct sim_client *c,
+                                  struct bytes raw)
 {
     bool good = true;
     switch (k->next) {

@@ -8,14 +8,14 @@
 #include <inttypes.h>
 
 #define CLIENTS_MAX 4
-#define RANGES     4 /* of slots: the collections are in one each */
+#define RANGES      4 /* of slots: the collections are in one each */
 
 /* One request: what is sent, as often as it takes, and what it must be answered. */
 struct request {
     struct buf text, expected;
     uint32_t replies; /* of which the last one counts */
     uint32_t adds[2]; /* to the counters, once it is answered */
-    bool unresolved;        /* it was not answered yet */
+    bool unresolved;  /* it was not answered yet */
     bool watches;     /* so nil is an answer, too: not done, for good */
     bool reads;       /* it has no token */
 };
@@ -25,14 +25,14 @@ struct retry_client {
     uint32_t id, node;
     struct io_conn *conn;
     bool opened;
-    bool in_flight;   /* the request was sent over this connection */
-    uint32_t replies_left; /* replies that it has yet to get */
-    bool progress_required;    /* one more answer, in the end, or all looks */
+    bool in_flight;         /* the request was sent over this connection */
+    uint32_t replies_left;  /* replies that it has yet to get */
+    bool progress_required; /* one more answer, in the end, or all looks */
     uint64_t next_at, deadline;
-    uint64_t count[2]; /* what its counters are */
-    struct model *model; /* of its collection */
-    uint32_t final_reads;    /* at that, which it has yet to take in the end */
-    uint32_t token;    /* the last one */
+    uint64_t count[2];    /* what its counters are */
+    struct model *model;  /* of its collection */
+    uint32_t final_reads; /* at that, which it has yet to take in the end */
+    uint32_t token;       /* the last one */
     struct request request;
     char key[2][SIM_KEY_MAX], collection[SIM_KEY_MAX], last_error[80];
 };
@@ -211,7 +211,8 @@ static void last_reply(struct retry_client *k, struct bytes raw)
     k->in_flight = false;
     if (v.kind == REPLY_ERROR && is_retryable(v.text)) {
         SIM_COUNT(a->s, once_again);
-        snprintf(k->last_error, sizeof k->last_error, "%.*s", (int)v.text.size, (const char *)v.text.data);
+        snprintf(k->last_error, sizeof k->last_error, "%.*s", (int)v.text.size,
+                 (const char *)v.text.data);
         k->next_at = io_now(a->io) + draw(a, 1, 60) * MILLISECOND;
         if (draw(a, 0, 1)) k->deadline = 0; /* of another node */
     } else if (v.kind == REPLY_NIL && r->watches) {

@@ -72,7 +72,7 @@ static void draw_plan(struct job_workload *k, struct tracked_job *e)
     static const enum jobs_kind own[] = {JOBS_BANK, JOBS_BANK, JOBS_SUM, JOBS_TASKS, JOBS_WORDS};
     struct jobs_plan *p = &e->plan;
     p->kind = e->uses_client_snapshot ? (enum jobs_kind)job_workload_draw(k, 0, JOBS_KINDS - 2)
-                       : own[job_workload_draw(k, 0, sizeof own / sizeof *own - 1)];
+                                      : own[job_workload_draw(k, 0, sizeof own / sizeof *own - 1)];
     p->tasks = (uint32_t)job_workload_draw(k, 1, 7);
     p->failing_letter = "acrhlx"[job_workload_draw(k, 0, 5)];
     bool lua = e->uses_client_snapshot ? p->kind >= JOBS_WORDS : p->kind == JOBS_TASKS;
@@ -113,7 +113,8 @@ static void round_begin(struct job_workload *k, struct job_client *w)
 
 /* ---- requests ---- */
 
-static void put_submit(struct job_workload *k, struct sim_client *c, const struct job_client *of, struct tracked_job *e)
+static void put_submit(struct job_workload *k, struct sim_client *c, const struct job_client *of,
+                       struct tracked_job *e)
 {
     const char *word[JOBS_ARGS_MAX];
     uint32_t count = jobs_plan_args(&e->plan, word);
@@ -139,7 +140,8 @@ static void put_snapshot(struct job_client *w, struct sim_client *c)
     if (w->next == REQ_SPLITS) sim_client_put_arg(c, "9");
     if (w->next == REQ_SCAN) {
         sim_client_put_arg(c, w->split[w->split_at]), sim_client_put_arg(c, w->cursor);
-        sim_client_put_arg(c, "COUNT"), sim_client_put_arg(c, "50"), sim_client_put_arg(c, "WITHVALUES");
+        sim_client_put_arg(c, "COUNT"), sim_client_put_arg(c, "50"),
+            sim_client_put_arg(c, "WITHVALUES");
     }
     sim_client_put_end(c);
 }
@@ -156,7 +158,8 @@ static void put_keys(struct sim_client *c, const struct tracked_job *e)
     sim_client_put_end(c);
 }
 
-static void put_job(struct job_workload *k, struct sim_client *c, enum job_request_kind kind, const char *name)
+static void put_job(struct job_workload *k, struct sim_client *c, enum job_request_kind kind,
+                    const char *name)
 {
     static const char *const word[] = {[REQ_WAIT] = "WAIT",
                                        [REQ_CANCEL] = "CANCEL",
@@ -191,11 +194,13 @@ static void put_round_request(struct job_workload *k, struct job_client *w, stru
 
 /* A job of the other one that is submitted, or being so, and not forgotten before this is
  * answered. */
-static struct tracked_job *pick_job_to_duplicate(struct job_workload *k, const struct job_client *other)
+static struct tracked_job *pick_job_to_duplicate(struct job_workload *k,
+                                                 const struct job_client *other)
 {
     bool has = other->next == REQ_SUBMIT || other->next == REQ_WAIT || other->next == REQ_CANCEL;
     struct tracked_job *e = has ? (struct tracked_job *)&other->job[other->at] : NULL;
-    return e && e->sent && e->state == TRACKED_RUNNING && job_workload_draw(k, 0, 3) == 0 ? e : NULL;
+    return e && e->sent && e->state == TRACKED_RUNNING && job_workload_draw(k, 0, 3) == 0 ? e
+                                                                                          : NULL;
 }
 
 static bool next_request(void *ctx, struct sim_client *c)
@@ -226,7 +231,7 @@ static bool next_request(void *ctx, struct sim_client *c)
 
 /* Refused, or nobody knows: the same again, mostly of another node. What cannot be read is left. */
 static void on_failure(struct job_workload *k, struct job_client *w, struct sim_client *c,
-                          enum request_outcome how)
+                       enum request_outcome how)
 {
     struct tracked_job *e = &w->job[w->at];
     c->switch_node = true;
@@ -302,7 +307,8 @@ struct job_workload *job_workload_new(struct sim *s)
     k->pool = (struct client_pool){.ops = &ops_table, .ctx = k, .random = random};
     k->pool.count = JOB_CLIENTS;
     for (uint32_t i = 0; i < JOB_CLIENTS; i++)
-        for (uint32_t j = 0; j < ROUND_JOBS_MAX; j++) k->client[i].job[j].bank = bank_snapshot_new();
+        for (uint32_t j = 0; j < ROUND_JOBS_MAX; j++)
+            k->client[i].job[j].bank = bank_snapshot_new();
     client_pool_start(&k->pool, s);
     SIM_COUNT(s, clerks);
     return k;

@@ -151,8 +151,8 @@ static bool read_rows(struct bytes raw, struct jobs_rows *rows)
 }
 
 /* What it must give, whatever snapshot it made. */
-static bool check_bank(struct job_workload *k, struct tracked_job *e, const struct jobs_rows *rows, char *why,
-                       size_t size)
+static bool check_bank(struct job_workload *k, struct tracked_job *e, const struct jobs_rows *rows,
+                       char *why, size_t size)
 {
     struct bank *bank = k->pool.s->bank;
     if (e->plan.kind == JOBS_SUM) {
@@ -164,7 +164,7 @@ static bool check_bank(struct job_workload *k, struct tracked_job *e, const stru
     bank_snapshot_replied(bank, e->bank);
     for (uint32_t i = 0; i < rows->count; i++) {
         if (bank_snapshot_add(bank, e->bank, bytes_str(rows->row[i].key),
-                          bytes_str(rows->row[i].value)))
+                              bytes_str(rows->row[i].value)))
             continue;
         snprintf(why, size, "it gives %s twice", rows->row[i].key);
         return false;
@@ -172,7 +172,8 @@ static bool check_bank(struct job_workload *k, struct tracked_job *e, const stru
     return bank_snapshot_verify(bank, e->bank, why, size);
 }
 
-static bool take_rows(struct job_workload *k, struct job_client *w, struct tracked_job *e, struct bytes raw)
+static bool take_rows(struct job_workload *k, struct job_client *w, struct tracked_job *e,
+                      struct bytes raw)
 {
     struct jobs_rows rows = {0};
     char why[400];
@@ -207,7 +208,8 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
     job_workload_fail(k, e->name, why);
 }
 
-static bool take_result(struct job_workload *k, struct job_client *w, struct sim_client *c, struct bytes raw)
+static bool take_result(struct job_workload *k, struct job_client *w, struct sim_client *c,
+                        struct bytes raw)
 {
     struct tracked_job *e = &w->job[w->at];
     struct reply_view v = reply_read(raw);
@@ -288,7 +290,8 @@ static bool take_duplicate(struct job_workload *k, struct job_client *w, struct 
     return good;
 }
 
-void job_client_on_reply(struct job_workload *k, struct job_client *w, struct sim_client *c, struct bytes raw)
+void job_client_on_reply(struct job_workload *k, struct job_client *w, struct sim_client *c,
+                         struct bytes raw)
 {
     bool good = true;
     switch (w->next) {

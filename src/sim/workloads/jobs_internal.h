@@ -9,8 +9,9 @@
 #include "sim/checkers/jobs_check.h"
 #include "sim/workloads/reply.h"
 
-#define JOB_CLIENTS         2
-#define LATENCY_MAX    (10 * MILLISECOND) /* sim/workloads/db_snapshot.c: above it holds may take too long */
+#define JOB_CLIENTS 2
+#define LATENCY_MAX                                                                                \
+    (10 * MILLISECOND) /* sim/workloads/db_snapshot.c: above it holds may take too long */
 #define ROUND_JOBS_MAX 3
 
 enum job_request_kind {
@@ -23,7 +24,7 @@ enum job_request_kind {
     REQ_CANCEL,
     REQ_RESULT,
     REQ_RESULT_AGAIN, /* the result, elsewhere */
-    REQ_KEYS,  /* that it published, or did not */
+    REQ_KEYS,         /* that it published, or did not */
     REQ_FORGET,
     REQ_DROP,
     REQ_DUPLICATE_SUBMIT, /* submits what the other clerk has submitted */
@@ -44,15 +45,15 @@ struct tracked_job { /* a job */
     struct jobs_plan plan;
     char name[24], prefix[24], id[20];
     bool into, uses_client_snapshot; /* given: its snapshot is the clerk's */
-    bool sent;        /* somebody may know of it */
-    bool after_faults;        /* asked for when nothing failed any more */
-    bool cancelled;   /* somebody asked for that */
-    bool submit_unresolved;       /* SUBMIT was not answered: it may come late, and make the job anew */
-    bool known;       /* `expected` is what it gives */
-    bool fails;       /* ... and that is an error */
+    bool sent;                       /* somebody may know of it */
+    bool after_faults;               /* asked for when nothing failed any more */
+    bool cancelled;                  /* somebody asked for that */
+    bool submit_unresolved; /* SUBMIT was not answered: it may come late, and make the job anew */
+    bool known;             /* `expected` is what it gives */
+    bool fails;             /* ... and that is an error */
     uint8_t state;
     uint32_t waits, cancel_after; /* 0: never */
-    uint32_t duplicate_submits;               /* who is submitting it as well */
+    uint32_t duplicate_submits;   /* who is submitting it as well */
     struct jobs_rows expected;
     struct buf result;
     struct bank_snapshot_check *bank;
@@ -63,7 +64,7 @@ struct job_client {
     struct tracked_job job[ROUND_JOBS_MAX];
     uint32_t jobs, at;
     struct tracked_job *duplicate; /* of the other's */
-    bool progress_required;          /* one more job must be done */
+    bool progress_required;        /* one more job must be done */
     /* its snapshot */
     char id[20], cursor[24];
     reply_split split[REPLY_SPLITS_MAX];
@@ -101,10 +102,12 @@ static inline uint64_t job_workload_draw(struct job_workload *k, uint64_t min, u
     return client_pool_draw(&k->pool, min, max);
 }
 void job_workload_fail(struct job_workload *k, const char *name, const char *problem);
-void job_workload_record_output(struct job_workload *k, struct tracked_job *e); /* into the books, as it ended */
+void job_workload_record_output(struct job_workload *k,
+                                struct tracked_job *e); /* into the books, as it ended */
 
 /* jobs_answers.c */
-void job_client_on_reply(struct job_workload *k, struct job_client *w, struct sim_client *c, struct bytes raw);
+void job_client_on_reply(struct job_workload *k, struct job_client *w, struct sim_client *c,
+                         struct bytes raw);
 /* The snapshot is read, or cannot be; it is dropped; the other one's job is submitted, or not. */
 void job_client_scan_ended(struct job_client *w, bool read);
 void job_client_snapshot_dropped(struct job_client *w);

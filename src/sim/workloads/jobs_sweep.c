@@ -107,7 +107,8 @@ static struct job_output_keys *output_of(struct job_workload *k, struct bytes ke
 {
     for (uint32_t i = 0; i < k->outputs; i++) {
         size_t size = strlen(k->output[i].prefix);
-        if (key.size > size && memcmp(key.data, k->output[i].prefix, size) == 0) return &k->output[i];
+        if (key.size > size && memcmp(key.data, k->output[i].prefix, size) == 0)
+            return &k->output[i];
     }
     return NULL;
 }

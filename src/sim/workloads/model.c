@@ -9,7 +9,7 @@
 
 #define MEMBERS_MAX 400
 #define NAME_MAX    120
-#define BATCH_MAX     10 /* members of one command; two such fit in an entry of a small log */
+#define BATCH_MAX   10 /* members of one command; two such fit in an entry of a small log */
 #define CONSUMERS   3
 #define SOON_MS     2000
 #define LATE_MS     864000000 /* nobody's clock jumps so far */
@@ -29,8 +29,8 @@ enum expires { NEVER, LATE, SOON };
 struct field {
     uint32_t value; /* 0: it is not there */
     enum expires expires;
-    uint64_t due_ms; /* SOON: nobody has it any more; 0: not known yet */
-    bool may_have_expired;    /* the last command may have found it gone */
+    uint64_t due_ms;       /* SOON: nobody has it any more; 0: not known yet */
+    bool may_have_expired; /* the last command may have found it gone */
 };
 
 struct model {
@@ -39,9 +39,9 @@ struct model {
     struct prng *random;
     char name[NAME_MAX + 1]; /* all members' begin so */
     uint32_t capacity, count;
-    uint32_t delivered;        /* entries, to consumers */
+    uint32_t delivered;          /* entries, to consumers */
     uint32_t first, named_count; /* fields that the last command named */
-    uint32_t values;       /* that fields ever had */
+    uint32_t values;             /* that fields ever had */
     uint64_t now_ms;
     bool begun;
     union {
@@ -159,7 +159,7 @@ static void zset_model_remove_range(struct model *t, struct buf *text, struct re
 }
 
 static void zset_model_range(struct model *t, uint32_t from, uint32_t n, struct buf *text,
-                        struct reply *out)
+                             struct reply *out)
 {
     buf_printf(text, "ZRANGE %s %u %u WITHSCORES", t->key, from, from + n - 1);
     if (n > t->count - from) n = t->count - from;
@@ -230,7 +230,8 @@ static void reply_entry(const struct model *t, uint32_t entry, struct reply *out
 /* The next entry from `at` on that the consumer has pending (0: any has), or `given`. */
 static uint32_t pending(const struct model *t, uint32_t at, uint32_t consumer)
 {
-    while (at < t->delivered && (consumer ? t->entry[at].consumer != consumer : !t->entry[at].consumer))
+    while (at < t->delivered &&
+           (consumer ? t->entry[at].consumer != consumer : !t->entry[at].consumer))
         at++;
     return at;
 }
@@ -280,7 +281,8 @@ static void stream_model_redeliver(struct model *t, struct buf *text, struct rep
     buf_printf(text, "XREADGROUP GROUP g c%u COUNT %u STREAMS %s 0", consumer, n, t->key);
     reply_array(out, 1), reply_array(out, 2);
     reply_bulk_str(out, t->key);
-    for (uint32_t i = pending(t, 0, consumer); i < t->delivered && found < n; i = pending(t, i + 1, consumer))
+    for (uint32_t i = pending(t, 0, consumer); i < t->delivered && found < n;
+         i = pending(t, i + 1, consumer))
         found++;
     reply_array(out, found);
     for (uint32_t i = pending(t, 0, consumer); found; i = pending(t, i + 1, consumer), found--)
@@ -511,18 +513,19 @@ bool model_accepts_reply(struct model *t, struct bytes expected, struct bytes ra
 
 static const struct kind kinds[] = {
     {.begin = zset_model_add,
-     .write = {zset_model_add, zset_model_add, zset_model_add, zset_model_add, zset_model_add, zset_model_increment, zset_model_remove,
-                zset_model_remove_range},
+     .write = {zset_model_add, zset_model_add, zset_model_add, zset_model_add, zset_model_add,
+               zset_model_increment, zset_model_remove, zset_model_remove_range},
      .read = {zset_model_all, zset_model_some, zset_model_member, zset_model_count},
      .exact = true},
     {.begin = stream_model_begin,
-     .write = {stream_model_add, stream_model_add, stream_model_add, stream_model_deliver, stream_model_redeliver, stream_model_acknowledge,
-                stream_model_claim, stream_model_delete},
+     .write = {stream_model_add, stream_model_add, stream_model_add, stream_model_deliver,
+               stream_model_redeliver, stream_model_acknowledge, stream_model_claim,
+               stream_model_delete},
      .read = {stream_model_all, stream_model_pending, stream_model_length, stream_model_pending},
      .exact = true},
     {.begin = fields_set,
      .write = {fields_set, fields_set, fields_set, fields_expire, fields_expire, fields_persist,
-                fields_persist, fields_delete},
+               fields_persist, fields_delete},
      .read = {fields_all, fields_some, fields_some, fields_some}},
 };
 
@@ -543,7 +546,8 @@ void model_free(struct model *t)
     mem_free(t);
 }
 
-static void generate(struct model *t, generator *generate_fn, uint64_t now_ms, struct buf *text, struct buf *expected)
+static void generate(struct model *t, generator *generate_fn, uint64_t now_ms, struct buf *text,
+                     struct buf *expected)
 {
     t->now_ms = now_ms;
     generate_fn(t, text, &(struct reply){expected, 2});
@@ -558,7 +562,7 @@ void model_next_write(struct model *t, uint64_t now_ms, struct buf *text, struct
 }
 
 void model_next_read(struct model *t, uint32_t which, uint64_t now_ms, struct buf *text,
-               struct buf *expected)
+                     struct buf *expected)
 {
     generate(t, t->kind->read[which], now_ms, text, expected);
 }

@@ -26,7 +26,7 @@ void model_free(struct model *t);
 void model_next_write(struct model *t, uint64_t now_ms, struct buf *text, struct buf *expected);
 /* One of TWIN_LOOKS that do not. The first asks for all that there is. */
 void model_next_read(struct model *t, uint32_t which, uint64_t now_ms, struct buf *text,
-               struct buf *expected);
+                     struct buf *expected);
 
 /* Has every command one reply that is right? Where fields expire it has not. */
 bool model_is_exact(const struct model *t);

@@ -3,7 +3,7 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define POOLS      6 /* of CALLERS_MAX clients */
+#define POOLS       6 /* of CALLERS_MAX clients */
 #define BURST_EVERY (700 * MILLISECOND)
 #define BURST_LASTS (10 * MILLISECOND)
 
@@ -47,8 +47,9 @@ static void put_script(struct sim_client *c, const char *first, const char *seco
 {
     sim_client_put_head(c, 5);
     sim_client_put_arg(c, "EVAL");
-    sim_client_put_arg(c, declared ? "return {redis.call('INCR',KEYS[1]),redis.call('INCR',KEYS[2])}"
-                                : "return {redis.call('INCR',ARGV[1]),redis.call('INCR',ARGV[2])}");
+    sim_client_put_arg(c, declared
+                              ? "return {redis.call('INCR',KEYS[1]),redis.call('INCR',KEYS[2])}"
+                              : "return {redis.call('INCR',ARGV[1]),redis.call('INCR',ARGV[2])}");
     sim_client_put_arg(c, declared ? "2" : "0");
     sim_client_put_arg(c, first);
     sim_client_put_arg(c, second);
@@ -62,7 +63,8 @@ static bool next_request(void *ctx, struct sim_client *c)
     struct request_state *r = &burst->request[c->id];
     uint64_t now = io_now(c->pool->io);
     /* A slow cluster cannot serve the whole crowd, so a squad that was served makes room. */
-    bool active = overload->faults_ended ? burst->progress_required : now % BURST_EVERY <= BURST_LASTS;
+    bool active =
+        overload->faults_ended ? burst->progress_required : now % BURST_EVERY <= BURST_LASTS;
     if (overload->quiet || !active) {
         c->next_at = now - now % BURST_EVERY + BURST_EVERY;
         return false;
@@ -123,7 +125,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
                  (long long)overload->highest, (long long)overload->ceiling);
 }
 
-static const struct client_ops ops_table = {"crowd member", 'W', next_request, on_result, .any_database = true};
+static const struct client_ops ops_table = {"crowd member", 'W', next_request, on_result,
+                                            .any_database = true};
 
 struct overload_workload *overload_new(struct sim *s)
 {
@@ -133,7 +136,8 @@ struct overload_workload *overload_new(struct sim *s)
     for (uint32_t i = 0; i < POOLS; i++) {
         struct burst_pool *burst = &overload->burst[i];
         burst->overload = overload;
-        burst->pool = (struct client_pool){.ops = &ops_table, .ctx = burst, .count = POOL_CLIENTS_MAX};
+        burst->pool =
+            (struct client_pool){.ops = &ops_table, .ctx = burst, .count = POOL_CLIENTS_MAX};
         prng_init(&burst->pool.random, seed_hash(s) + i);
         client_pool_start(&burst->pool, s);
         burst->pool.think_ns = MILLISECOND;

@@ -11,7 +11,8 @@
 /* node_config.txn_queue_ms for this run. It is often so short that bursts are refused. */
 uint32_t overload_queue_ms(const struct sim *s);
 
-struct overload_workload *overload_new(struct sim *s); /* NULL: not in this run; the functions below accept NULL */
+struct overload_workload *
+overload_new(struct sim *s); /* NULL: not in this run; the functions below accept NULL */
 void overload_free(struct overload_workload *overload);
 void overload_require_progress(struct overload_workload *overload);
 void overload_stop_requests(struct overload_workload *overload);

@@ -3,8 +3,8 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define PUBLISHER     0  /* caller */
-#define REJECTED     1  /* of a message; the other bits: who has heard it */
+#define PUBLISHER   0  /* caller */
+#define REJECTED    1  /* of a message; the other bits: who has heard it */
 #define STALE_PINGS 20 /* are answered, at least, before a cache counts as left stale */
 
 enum step { STEP_HELLO, STEP_SUBSCRIBE, STEP_TRACK, STEP_READ, STEP_CACHED };
@@ -24,15 +24,16 @@ struct pubsub_workload {
     struct subscriber subscriber[POOL_CLIENTS_MAX];
     struct buf message;
     uint32_t connection; /* of the speaker's connection, */
-    size_t first;  /* and its first message */
-    int64_t value; /* as last acknowledged */
+    size_t first;        /* and its first message */
+    int64_t value;       /* as last acknowledged */
     bool quiet;
 };
 
 static bool is_stale(const struct pubsub_workload *l, uint32_t i)
 {
     const struct subscriber *h = &l->subscriber[i];
-    return h->step == STEP_CACHED && h->connection == l->pool.client[i].connection_count && h->value < l->value;
+    return h->step == STEP_CACHED && h->connection == l->pool.client[i].connection_count &&
+           h->value < l->value;
 }
 
 /* It is silent while a cache is stale: the next write would hide that. */
@@ -41,7 +42,8 @@ static bool put_publish(struct pubsub_workload *l, struct sim_client *c)
     char number[24];
     for (uint32_t i = 1; i < l->pool.count; i++)
         if (is_stale(l, i)) return false;
-    if (l->connection != c->connection_count) l->connection = c->connection_count, l->first = l->message.size;
+    if (l->connection != c->connection_count)
+        l->connection = c->connection_count, l->first = l->message.size;
     snprintf(number, sizeof number, "%zu", l->message.size);
     buf_u8(&l->message, 0);
     sim_client_begin(c, "to count and publish");
@@ -75,8 +77,8 @@ static void mark(struct pubsub_workload *l, size_t message, uint8_t bit)
 {
     uint8_t *bits = &l->message.data[message];
     if (*bits & bit || (*bits && (*bits | bit) & REJECTED))
-        sim_fail(l->pool.s, SIM_ATOMICITY,
-                 "message %zu was heard twice, or though it was refused", message);
+        sim_fail(l->pool.s, SIM_ATOMICITY, "message %zu was heard twice, or though it was refused",
+                 message);
     *bits |= bit;
 }
 
@@ -96,8 +98,8 @@ static bool on_push(void *ctx, struct sim_client *c, struct bytes raw)
         return false;
     mark(l, (size_t)number, (uint8_t)(1 << c->id));
     if (number < h->newest && (size_t)number >= l->first)
-        sim_fail(l->pool.s, SIM_ATOMICITY, "message %lld was heard behind %lld",
-                 (long long)number, (long long)h->newest);
+        sim_fail(l->pool.s, SIM_ATOMICITY, "message %lld was heard behind %lld", (long long)number,
+                 (long long)h->newest);
     if (number > h->newest) h->newest = number;
     h->progress_required = false;
     SIM_COUNT(l->pool.s, messages);
@@ -112,8 +114,9 @@ static void on_ping_reply(struct pubsub_workload *l, struct sim_client *c)
     if (!is_stale(l, c->id) || !h->pings++) h->stale_since = now;
     if (h->pings > STALE_PINGS &&
         now > h->stale_since + (2 * s->knobs.election_ms + 2000) * MILLISECOND)
-        sim_fail(s, SIM_LINEARIZABILITY, "listener %u, node %u: it has %lld, and is not told of %lld", c->id,
-                 c->node + 1, (long long)h->value, (long long)l->value);
+        sim_fail(s, SIM_LINEARIZABILITY,
+                 "listener %u, node %u: it has %lld, and is not told of %lld", c->id, c->node + 1,
+                 (long long)h->value, (long long)l->value);
 }
 
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
@@ -133,8 +136,8 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     }
 }
 
-static const struct client_ops ops_table = {"listener",      'H', next_request, on_result, .any_database = true,
-                                          .on_push = on_push};
+static const struct client_ops ops_table = {
+    "listener", 'H', next_request, on_result, .any_database = true, .on_push = on_push};
 
 struct pubsub_workload *pubsub_workload_new(struct sim *s)
 {

@@ -6,7 +6,8 @@
 
 #include "sim/members.h"
 
-struct pubsub_workload *pubsub_workload_new(struct sim *s); /* NULL: none in this run, which all these take */
+struct pubsub_workload *
+pubsub_workload_new(struct sim *s); /* NULL: none in this run, which all these take */
 void pubsub_workload_free(struct pubsub_workload *l);
 void pubsub_workload_require_progress(struct pubsub_workload *l);
 void pubsub_workload_stop_requests(struct pubsub_workload *l);

@@ -3,9 +3,9 @@
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
-#define QUEUES_MAX 3
-#define BACKLOG_MAX  50 /* jobs that surely wait; then one a second is given */
-#define PRODUCER      0  /* caller */
+#define QUEUES_MAX  3
+#define BACKLOG_MAX 50 /* jobs that surely wait; then one a second is given */
+#define PRODUCER    0  /* caller */
 
 enum item_flags { ITEM_PUSHED = 1, ITEM_POPPED = 2 };
 
@@ -20,7 +20,8 @@ struct queues {
     bool progress_required[POOL_CLIENTS_MAX];
     bool push_unresolved; /* the last job is not surely given yet */
     bool quiet, empty;
-    bool proves_empty[POOL_CLIENTS_MAX]; /* nothing was given any more when it asked, and it asked for all */
+    bool proves_empty[POOL_CLIENTS_MAX]; /* nothing was given any more when it asked, and it asked
+                                            for all */
 };
 
 static uint64_t draw(struct queues *q, uint64_t min, uint64_t max)
@@ -46,7 +47,8 @@ static bool put_push(struct queues *q, struct sim_client *c)
     snprintf(token, sizeof token, "give:%s", number);
     sim_client_begin(c, "to give a job");
     sim_client_put_head(c, 5);
-    sim_client_put_arg(c, "IDEMPOTENT"), sim_client_put_arg(c, token), sim_client_put_arg(c, "LPUSH");
+    sim_client_put_arg(c, "IDEMPOTENT"), sim_client_put_arg(c, token),
+        sim_client_put_arg(c, "LPUSH");
     sim_client_put_arg(c, q->key[(q->items.size - 1) % q->keys]), sim_client_put_arg(c, number);
     sim_client_put_end(c);
     return true;
@@ -71,7 +73,9 @@ static bool put_pop(struct queues *q, struct sim_client *c)
     sim_client_put_head(c, keys + (many ? 4 : 2));
     sim_client_put_arg(c, many ? "BLMPOP" : draw(q, 0, 1) ? "BLPOP" : "BRPOP");
     if (many)
-        sim_client_put_arg(c, timeout), sim_client_put_arg(c, keys == 1 ? "1" : keys == 2 ? "2" : "3");
+        sim_client_put_arg(c, timeout), sim_client_put_arg(c, keys == 1   ? "1"
+                                                              : keys == 2 ? "2"
+                                                                          : "3");
     for (uint32_t i = 0; i < keys; i++) sim_client_put_arg(c, q->key[i]);
     sim_client_put_arg(c, many ? "LEFT" : timeout);
     sim_client_put_end(c);
@@ -103,11 +107,12 @@ static void on_popped(struct queues *q, struct sim_client *c, struct bytes raw)
     int64_t item_number;
     if (reply_read(raw).kind == REPLY_NIL) {
         q->empty |= q->proves_empty[c->id];
-    } else if (!parse_item(raw, &item_number) || item_number < 0 || (size_t)item_number >= q->items.size) {
+    } else if (!parse_item(raw, &item_number) || item_number < 0 ||
+               (size_t)item_number >= q->items.size) {
         sim_client_fail_protocol(c, raw);
     } else if (q->items.data[item_number] & ITEM_POPPED) {
-        sim_fail(q->pool.s, SIM_ATOMICITY, "taker %u got job %lld, which was taken before",
-                 c->id, (long long)item_number);
+        sim_fail(q->pool.s, SIM_ATOMICITY, "taker %u got job %lld, which was taken before", c->id,
+                 (long long)item_number);
     } else {
         q->items.data[item_number] |= ITEM_POPPED;
         q->popped++;
@@ -156,7 +161,7 @@ void queues_check_losses(struct queues *q)
 /* ---- life ---- */
 
 static const struct client_ops ops_table = {"taker", 'Q', next_request, on_result,
-                                                 .any_database = true};
+                                            .any_database = true};
 
 struct queues *queues_new(struct sim *s)
 {

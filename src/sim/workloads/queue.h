@@ -14,9 +14,9 @@ struct queues;
 /* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
  * functions below. */
 struct queues *queues_new(struct sim *s);
-void queues_free(struct queues *q);   /* after workload_free */
+void queues_free(struct queues *q);             /* after workload_free */
 void queues_require_progress(struct queues *q); /* each taker must get one more job */
-void queues_stop_requests(struct queues *q);  /* no new jobs: what is there is taken */
+void queues_stop_requests(struct queues *q);    /* no new jobs: what is there is taken */
 bool queues_made_progress(const struct queues *q, char *missing, size_t size);
 void queues_check_losses(struct queues *q);
 

@@ -75,8 +75,7 @@ static bool next_request(void *ctx, struct sim_client *c)
 static bool reader_pauses(const struct readers *r, uint64_t at_least_ns)
 {
     for (uint32_t i = WRITERS; i < r->pool.count; i++)
-        if (r->pool.client[i].resume_at && r->pool.client[i].pause_ns >= at_least_ns)
-            return true;
+        if (r->pool.client[i].resume_at && r->pool.client[i].pause_ns >= at_least_ns) return true;
     return false;
 }
 
@@ -113,7 +112,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 /* ---- life ---- */
 
 static const struct client_ops ops_table = {"reader", 'I', next_request, on_result,
-                                                  .any_database = true};
+                                            .any_database = true};
 
 struct readers *readers_new(struct sim *s)
 {
@@ -121,8 +120,8 @@ struct readers *readers_new(struct sim *s)
     prng_init(&random, hash_mix(s->options.seed ^ 0x72656164657273));
     if (prng_below(&random, 3)) return NULL;
     struct readers *r = mem_zalloc(sizeof *r);
-    r->pool =
-        (struct client_pool){.ops = &ops_table, .ctx = r, .random = random, .count = POOL_CLIENTS_MAX};
+    r->pool = (struct client_pool){
+        .ops = &ops_table, .ctx = r, .random = random, .count = POOL_CLIENTS_MAX};
     for (uint32_t k = 0; k < KEYS; k++) sim_key_in_range(r->key[k], "shared", k, KEYS);
     client_pool_start(&r->pool, s);
     SIM_COUNT(s, readers);

@@ -16,9 +16,9 @@ struct readers;
 
 /* Call after workload_new. Returns NULL if this seed has none; the functions below accept NULL. */
 struct readers *readers_new(struct sim *s);
-void readers_free(struct readers *r);   /* after workload_free */
+void readers_free(struct readers *r);             /* after workload_free */
 void readers_require_progress(struct readers *r); /* each writer must get past an idle reader */
-void readers_stop_requests(struct readers *r);  /* no new requests; idle readers go on */
+void readers_stop_requests(struct readers *r);    /* no new requests; idle readers go on */
 bool readers_made_progress(const struct readers *r, char *missing, size_t size);
 
 #endif

@@ -15,7 +15,7 @@
 #define REPLIES_MAX  5 /* of one thing asked: MULTI, three commands, EXEC */
 #define OBJECTS_MAX  HISTORY_OBJECTS_MAX
 #define RANGES       16 /* of slots: in each of them something must be written in the end */
-#define REQUIRED_MAX  (2 * OBJECTS_MAX + SIM_GROUPS_MAX + RANGES)
+#define REQUIRED_MAX (2 * OBJECTS_MAX + SIM_GROUPS_MAX + RANGES)
 #define NO_OP        SIZE_MAX
 
 struct object {
@@ -47,7 +47,7 @@ struct client {
     bool switch_node; /* this node is of no use: another one is asked */
     bool reader; /* only reads: a write to a leader that was cut off would wait, and keep it from
                     asking what that leader still says */
-    uint64_t next_at;  /* when to ask again, or to connect; the clients' clock */
+    uint64_t next_at; /* when to ask again, or to connect; the clients' clock */
     uint64_t sent_at; /* the oldest pending request */
     struct pending pending[PIPELINE_MAX * REPLIES_MAX + 1];
     uint32_t count;
@@ -178,7 +178,8 @@ static const char *put_op(struct client *c, struct buf *out, const struct object
     case HISTORY_CREATE: name = hash ? "HSETNX" : "SETNX"; break;
     default: name = "GETSET"; break;
     }
-    bool has_value = op->kind != HISTORY_READ && op->kind != HISTORY_DELETE && op->kind != HISTORY_TAKE;
+    bool has_value =
+        op->kind != HISTORY_READ && op->kind != HISTORY_DELETE && op->kind != HISTORY_TAKE;
     put_object(out, o, name, op->kind == HISTORY_COMPARE ? 3 : has_value);
     if (!has_value) return name;
     op->arg = ++l->next_value;
@@ -235,7 +236,7 @@ static struct pending put_transaction(struct client *c, const struct object *o,
 }
 
 static void client_send_object(struct client *c, uint32_t object, uint8_t kind,
-                              struct required_op *required)
+                               struct required_op *required)
 {
     struct sim *s = c->l->s;
     const struct object *o = &c->l->object[object];
@@ -450,8 +451,8 @@ static void op_unknown(struct client *c, const struct pending *p)
 }
 
 /* The answer to an op on an object; false: not one it may have. */
-static bool parse_op_result(struct client *c, const struct history_op *op, struct reply_view v, bool *nil,
-                      int64_t *result)
+static bool parse_op_result(struct client *c, const struct history_op *op, struct reply_view v,
+                            bool *nil, int64_t *result)
 {
     const struct object *o = &c->l->object[op->object];
     *nil = v.kind == REPLY_NIL;
@@ -521,8 +522,8 @@ static void client_on_reply(struct client *c, const struct pending *p, struct by
     if (refused || unknown)
         world_log(s->w, s->clients_host, "client %u, node %u: %s: %.*s", c->id, c->node + 1,
                   p->name, (int)v.text.size, (const char *)v.text.data);
-    c->switch_node |=
-        refused && s->faults_ended && v.text.size > 16 && memcmp(v.text.data, "CLUSTERDOWN this", 16) == 0;
+    c->switch_node |= refused && s->faults_ended && v.text.size > 16 &&
+                      memcmp(v.text.data, "CLUSTERDOWN this", 16) == 0;
     if (c->watched && (v.kind == REPLY_ERROR || (p->watches && v.kind == REPLY_NIL))) {
         c->watched = 0;
         c->unwatch = true;

@@ -18,9 +18,10 @@ enum request_kind {
     REQ_SIZE,
     REQ_RANDOM
 };
-static const char *const request_names[] = {"MSET",          "DEL",           "KEYS", "GETKEYSINSLOT",
-                                        "GET, READONLY", "KEYS in MULTI", "SCAN", "COUNTKEYSINSLOT",
-                                        "DBSIZE",        "RANDOMKEY"};
+static const char *const request_names[] = {
+    "MSET",          "DEL",           "KEYS", "GETKEYSINSLOT",
+    "GET, READONLY", "KEYS in MULTI", "SCAN", "COUNTKEYSINSLOT",
+    "DBSIZE",        "RANDOMKEY"};
 
 struct acked {
     uint64_t at;
@@ -33,7 +34,7 @@ struct key_set {
     uint32_t number; /* of all that there ever were */
     char key[KEYS][SIM_KEY_MAX];
     int64_t value;    /* of all its keys; 0: they are not there */
-    bool deleting;       /* they are being deleted, */
+    bool deleting;    /* they are being deleted, */
     bool deleted;     /* or that is done */
     struct buf acked; /* struct acked: its writes */
 };
@@ -80,7 +81,8 @@ static void key_set_renew(struct visibility_workload *o, struct key_set *f)
 
 /* ---- requests ---- */
 
-static void put_key_set(struct sim_client *c, const char *name, const struct key_set *f, int64_t value)
+static void put_key_set(struct sim_client *c, const char *name, const struct key_set *f,
+                        int64_t value)
 {
     char text[24];
     snprintf(text, sizeof text, "%lld", (long long)value);
@@ -114,7 +116,8 @@ static void put_slot(struct sim_client *c, const char *key, bool counts)
     sim_client_put_end(c);
 }
 
-static void put_read(struct visibility_workload *o, struct sim_client *c, struct visibility_client *l)
+static void put_read(struct visibility_workload *o, struct sim_client *c,
+                     struct visibility_client *l)
 {
     static const uint32_t lags[] = {600, 1000, 3000, 3600000};
     char lag[16];
@@ -127,7 +130,8 @@ static void put_read(struct visibility_workload *o, struct sim_client *c, struct
     sim_client_put(c, "GET", o->client[l->read_owner].keys.key[l->key], NULL);
 }
 
-static enum request_kind draw_request_kind(struct visibility_workload *o, const struct visibility_client *l)
+static enum request_kind draw_request_kind(struct visibility_workload *o,
+                                           const struct visibility_client *l)
 {
     uint64_t roll = draw(o, 0, 99);
     if (l->keys.deleted) return REQ_KEYS;
@@ -202,12 +206,14 @@ static void check_scan(struct visibility_workload *o, struct sim_client *c, stru
 }
 
 /* Others have keys too: it finds `least` if its own are there. */
-static void check_count(struct visibility_workload *o, struct sim_client *c, int64_t found, int64_t least)
+static void check_count(struct visibility_workload *o, struct sim_client *c, int64_t found,
+                        int64_t least)
 {
     const struct visibility_client *l = &o->client[c->id];
     if (l->keys.value && found < least)
-        sim_fail(o->pool.s, SIM_LINEARIZABILITY, "onlooker %u, node %u: %s missed keys that are there",
-                 c->id, c->node + 1, request_names[l->kind]);
+        sim_fail(o->pool.s, SIM_LINEARIZABILITY,
+                 "onlooker %u, node %u: %s missed keys that are there", c->id, c->node + 1,
+                 request_names[l->kind]);
 }
 
 /* It is one moment, so all families are whole. */
@@ -286,7 +292,8 @@ static void written(struct visibility_workload *o, struct sim_client *c)
 static bool may_lag(const struct visibility_client *l, const struct sim_client *c)
 {
     bool of_one = l->kind == REQ_SLOT || l->kind == REQ_COUNT;
-    return of_one && l->readonly_connection == c->connection_count && l->write_connection != c->connection_count;
+    return of_one && l->readonly_connection == c->connection_count &&
+           l->write_connection != c->connection_count;
 }
 
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
@@ -323,7 +330,7 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
 /* ---- life ---- */
 
 static const struct client_ops ops_table = {"onlooker", 'S', next_request, on_result,
-                                                   .any_database = true};
+                                            .any_database = true};
 
 struct visibility_workload *visibility_new(struct sim *s)
 {

@@ -12,7 +12,7 @@ struct sim;
 /* After workload_new, which boots the host. NULL: this seed has none, which is fine for the
  * functions below. */
 struct visibility_workload *visibility_new(struct sim *s);
-void visibility_free(struct visibility_workload *o);  /* after workload_free */
+void visibility_free(struct visibility_workload *o);          /* after workload_free */
 void visibility_stop_requests(struct visibility_workload *o); /* no new requests */
 
 #endif

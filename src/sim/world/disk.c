@@ -17,8 +17,8 @@ struct disk_file {
     char name[64];
     uint64_t size;
     uint8_t *data;
-    uint64_t
-        *acked_order; /* per block: disk_order when its last write was told complete; 0: never written */
+    uint64_t *acked_order; /* per block: disk_order when its last write was told complete; 0: never
+                              written */
     uint32_t opens;
     bool removed;
 };
@@ -39,7 +39,7 @@ struct job {
     bool held; /* a stalled disk */
     int64_t result;
     uint64_t request_order; /* disk_order at the request */
-    uint64_t data_hash; /* hash of the bytes at the request: they may not change */
+    uint64_t data_hash;     /* hash of the bytes at the request: they may not change */
     union {
         struct io_write *write;
         struct io_read *read;
@@ -226,7 +226,7 @@ static void file_tear(struct host *h, struct disk_file *f, uint64_t offset, stru
 }
 
 static void file_mark_acked(struct host *h, struct disk_file *f, uint64_t offset, uint64_t size,
-                      uint64_t request_order)
+                            uint64_t request_order)
 {
     uint64_t order = ++h->disk_order;
     for (uint64_t b = offset / IO_BLOCK; b <= (offset + size - 1) / IO_BLOCK; b++)

@@ -23,11 +23,11 @@ struct host {
     struct io io; /* first: a struct io * is a struct host * */
     struct world *w;
     uint32_t id;
-    bool running;        /* a program runs here */
-    bool dead;      /* it ended, and was not reaped yet */
-    bool powered;   /* false after WORLD_POWER until the next boot */
-    uint32_t depth; /* > 0: the program's code is on the stack */
-    bool interrupted;    /* a turn was interrupted between two handlers */
+    bool running;     /* a program runs here */
+    bool dead;        /* it ended, and was not reaped yet */
+    bool powered;     /* false after WORLD_POWER until the next boot */
+    uint32_t depth;   /* > 0: the program's code is on the stack */
+    bool interrupted; /* a turn was interrupted between two handlers */
     bool woken;
 
     uint64_t paused_until; /* true time */
@@ -41,9 +41,9 @@ struct host {
     int64_t wall_offset_ms;
     struct prng random;
 
-    struct list conns; /* struct conn.in_host */
-    struct list ready; /* struct conn.in_ready */
-    struct list dirty; /* struct conn.in_dirty */
+    struct list conns;        /* struct conn.in_host */
+    struct list ready;        /* struct conn.in_ready */
+    struct list dirty;        /* struct conn.in_dirty */
     struct list closed_conns; /* conns to free when nothing of the program is on the stack */
     struct list listeners;
     uint64_t port_next;
@@ -114,7 +114,7 @@ void net_dirty(struct io *io, struct io_conn *c);
 void net_handle(struct host *h, struct conn *c); /* one ready connection's handlers */
 struct conn *net_ready(struct host *h);          /* takes the first ready connection; NULL: none */
 void net_flush(struct host *h);                  /* end of a turn */
-void net_free_closed(struct host *h);                   /* frees what was closed */
+void net_free_closed(struct host *h);            /* frees what was closed */
 void net_reap(struct host *h, enum world_death how);
 void net_unblocked(struct world *w, uint32_t from, uint32_t to);
 void net_free(struct world *w);

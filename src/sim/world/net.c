@@ -28,7 +28,7 @@ struct pipe {
     struct stream *stream;
     uint8_t side; /* which end sends */
     struct chunk *head, *tail;
-    size_t in_flight;      /* bytes on the way */
+    size_t in_flight;   /* bytes on the way */
     struct buf arrived; /* at the receiver's kernel */
     uint64_t last_due;
     struct event *event;
@@ -45,7 +45,7 @@ struct stream {
     uint64_t stall_timeout_ns;
     size_t window;
     bool framed, open;
-    uint32_t refs;     /* events that will look at it */
+    uint32_t refs;              /* events that will look at it */
     struct list delayed_frames; /* struct late: frames on a detour */
     /* while connecting */
     char address[64];
@@ -100,7 +100,8 @@ static void stream_release(struct stream *s)
     struct list *at;
     if (s->end[0] || s->end[1] || s->refs) return;
     list_remove(&s->in_world);
-    while ((at = list_pop(&s->delayed_frames))) mem_free(LIST_OF(at, struct delayed_frame, in_stream));
+    while ((at = list_pop(&s->delayed_frames)))
+        mem_free(LIST_OF(at, struct delayed_frame, in_stream));
     for (int i = 0; i < 2; i++) {
         event_cancel(&s->pipe[i].event);
         pipe_clear(&s->pipe[i]);
@@ -233,7 +234,7 @@ static void chunk_arrives(struct pipe *p, const struct chunk *c)
     struct conn *to = s->end[!p->side];
 
     world_hash_event(s->w, 'B', s->id << 1 | p->side,
-               c->size ? hash64((struct bytes){c->data, c->size}, 0) : c->kind);
+                     c->size ? hash64((struct bytes){c->data, c->size}, 0) : c->kind);
     switch (c->kind) {
     case CHUNK_DATA:
         if (to) {
@@ -410,7 +411,7 @@ static size_t frames_send(struct pipe *p, struct bytes out, size_t space)
     while (taken < out.size) {
         struct bytes left = {out.data + taken, out.size - taken};
         size_t n = w->options.frame(left);
-        if (n == 0 && space != SIZE_MAX) break;      /* the rest of it comes in a later turn */
+        if (n == 0 && space != SIZE_MAX) break;     /* the rest of it comes in a later turn */
         if (n == 0 || n > left.size) n = left.size; /* none of ours: let it pass as it is */
         if (n > space && p->in_flight + p->arrived.size > 0) break;
         frame_send(p, (struct bytes){left.data, n});
@@ -429,8 +430,8 @@ static void conn_flush(struct conn *c, bool all)
 
     if (!s->open || c->broken || out->size == 0) return;
     size_t used = p->in_flight + p->arrived.size, space = all                ? SIZE_MAX
-                                                      : used < s->window ? s->window - used
-                                                                         : 0;
+                                                          : used < s->window ? s->window - used
+                                                                             : 0;
     size_t n =
         s->framed ? frames_send(p, buf_bytes(out), space) : (out->size < space ? out->size : space);
     if (!s->framed && n) pipe_send(p, (struct bytes){out->data, n});
@@ -701,7 +702,8 @@ static void connect_arrives(void *ctx)
         w->counts.connects++;
         conn_ready(c);
     }
-    world_after(w, back->latency_ns + prng_below(&w->random, back->jitter_ns), connect_completes, s);
+    world_after(w, back->latency_ns + prng_below(&w->random, back->jitter_ns), connect_completes,
+                s);
 }
 
 struct io_conn *net_connect(struct io *io, const char *address, const struct io_handler *handler,

@@ -259,14 +259,16 @@ static void host_iteration(void *ctx)
     bool complete = host_handlers(h);
     if (!h->dead && complete) {
         h->woken = false;
-        if (h->io.client.end_iteration) deadline = h->io.client.end_iteration(h->io.client.ctx, io_now_sim(&h->io));
+        if (h->io.client.end_iteration)
+            deadline = h->io.client.end_iteration(h->io.client.ctx, io_now_sim(&h->io));
         w->counts.iterations++;
     }
     uint64_t wait = deadline == UINT64_MAX ? UINT64_MAX : host_until(h, deadline);
     if (!h->dead && complete) {
         net_flush(h);
         disk_start(h);
-        h->busy_until = w->now + h->skew + ITERATION_COST_MIN + prng_below(&w->random, h->cpu.iteration_ns);
+        h->busy_until =
+            w->now + h->skew + ITERATION_COST_MIN + prng_below(&w->random, h->cpu.iteration_ns);
     }
     uint64_t end = w->now + h->skew;
     h->depth--;
@@ -401,8 +403,9 @@ static struct host *host_new(struct world *w, uint32_t id)
     h->id = id;
     h->clock_base = world_draw(w, SECOND, 100000 * SECOND);
     prng_init(&h->random, prng_u64(&w->random));
-    struct list *const heads[] = {&h->conns, &h->ready,   &h->dirty,  &h->closed_conns,    &h->listeners,
-                                  &h->files, &h->handles, &h->queued, &h->inflight, &h->finished};
+    struct list *const heads[] = {&h->conns,     &h->ready,   &h->dirty,   &h->closed_conns,
+                                  &h->listeners, &h->files,   &h->handles, &h->queued,
+                                  &h->inflight,  &h->finished};
     for (size_t i = 0; i < sizeof heads / sizeof *heads; i++) list_init(heads[i]);
     h->disk = (struct world_disk){
         .write_ns = 80 * MICROSECOND, .write_jitter_ns = 200 * MICROSECOND, .capacity = 1ull << 32};

@@ -51,19 +51,20 @@ struct world_link {
     bool blocked; /* set by world_block only: bytes wait; connections on it break after some time */
     uint64_t latency_ns, jitter_ns;
     uint64_t ns_per_kib;
-    uint32_t split_ppm;                       /* a write arrives in pieces */
-    uint32_t reset_ppm;                       /* a write breaks the connection, somewhere within */
-    uint32_t refuse_ppm;                      /* a connect is refused */
+    uint32_t split_ppm;  /* a write arrives in pieces */
+    uint32_t reset_ppm;  /* a write breaks the connection, somewhere within */
+    uint32_t refuse_ppm; /* a connect is refused */
     uint32_t drop_ppm, duplicate_ppm, delay_ppm; /* frames */
-    uint64_t delay_ns;                        /* at most, of a delayed frame */
+    uint64_t delay_ns;                           /* at most, of a delayed frame */
 };
 
 struct world_disk {
     uint64_t write_ns, write_jitter_ns; /* of one write */
     bool stalled;                       /* writes under way complete only after it ends */
     uint32_t error_ppm;                 /* a write fails with -EIO, part of it done */
-    uint32_t crash_in_write_ppm; /* a blocking write (start-up, pool) is the last thing the program does */
-    uint64_t capacity, taken; /* bytes; taken by somebody else */
+    uint32_t crash_in_write_ppm; /* a blocking write (start-up, pool) is the last thing the program
+                                    does */
+    uint64_t capacity, taken;    /* bytes; taken by somebody else */
 };
 
 struct world_cpu {
@@ -101,8 +102,8 @@ bool world_step(struct world *w);
 void world_run(struct world *w, uint64_t until, const bool *stop);
 
 struct io *world_io(struct world *w, uint32_t host);
-struct trace *world_trace(struct world *w, uint32_t host); /* for its program */
-bool world_is_running(const struct world *w, uint32_t host);       /* a program runs there */
+struct trace *world_trace(struct world *w, uint32_t host);   /* for its program */
+bool world_is_running(const struct world *w, uint32_t host); /* a program runs there */
 bool world_dead(const struct world *w,
                 uint32_t host); /* world_die was called, world_reap not yet */
 
